@@ -7,13 +7,14 @@ from pathlib import Path
 import click
 
 from mesh.commands.history import history_command
-from mesh.commands.labels import format_count, format_entries
+from mesh.commands.labels import format_entries
 from mesh.commands.options import DIRECTORY, FILE, dir_option, existing_dir_option, signer_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.settings import settings_command
 from mesh.core.certificate import DeviceCertificate, parse_venue_root
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import parse_bootstrap_bundle
+from mesh.core.text import format_count
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate

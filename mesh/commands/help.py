@@ -39,7 +39,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "device": "Enrol by file, show settings, recover a damaged store.",
         "doctor": "Check that this device is ready, and explain what is not.",
         "status": "Show connections, sync progress and unsynced sales.",
-        "night": "Check that all sales are settled, and close the night.",
+        "night": "Check that all bars have closed and settled; close the night.",
         "dashboard": "Serve a live web page of devices, money and problems.",
         "latency": "Show tap latency by reader and by stage.",
     },

@@ -15,7 +15,7 @@ import trio
 
 from mesh.commands.device import describe_device
 from mesh.commands.join_sheet import render_code_sheet
-from mesh.commands.labels import format_count, format_entries
+from mesh.commands.labels import format_entries
 from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.commands.options import DIRECTORY, interface_option, out_option, signer_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
@@ -26,6 +26,7 @@ from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
 from mesh.core.join_code import parse_code
 from mesh.core.kinds import SELLING, Role
+from mesh.core.text import format_count
 from mesh.limits import JOIN_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.identity.pkcs11_uri import parse_token_uri

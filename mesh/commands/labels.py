@@ -6,15 +6,7 @@ from collections.abc import Callable
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-
-
-def format_count(number: int, singular: str, plural: str = "") -> str:
-    """Return a number with its noun.
-
-    >>> format_count(1, "device"), format_count(1200, "entry", "entries")
-    ('1 device', '1,200 entries')
-    """
-    return f"{number:,} {singular if number == 1 else plural or singular + 's'}"
+from mesh.core.text import format_count
 
 
 def format_entries(number: int, adjective: str = "log") -> str:

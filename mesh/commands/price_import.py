@@ -8,9 +8,9 @@ from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Final
 
-from mesh.commands.labels import format_count
 from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.core.currency import Currency
+from mesh.core.text import format_count
 from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.office.lists import build_catalogue, plan_prices, stranded_stock_warnings
 from mesh.shell.office.state import OfficeState

@@ -17,11 +17,11 @@ import click
 import trio
 
 from mesh.commands.device import describe_device
-from mesh.commands.labels import format_count
 from mesh.commands.office_warnings import merge_lines, unknown_zone_lines, unreached_lines
 from mesh.commands.options import interface_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.kinds import Role
+from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority

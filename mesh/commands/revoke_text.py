@@ -8,8 +8,9 @@ from typing import Final, TypeAlias
 
 from mesh.commands.device import describe_device
 from mesh.commands.inspection import format_time
-from mesh.commands.labels import format_count, format_entries, money_format, operation_label
+from mesh.commands.labels import format_entries, money_format, operation_label
 from mesh.core.kinds import Kind, Operation
+from mesh.core.text import format_count
 from mesh.entries.sale import decode_sale
 from mesh.entries.table import kind_name
 from mesh.entries.tap_body import decode_tap

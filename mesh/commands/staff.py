@@ -9,12 +9,12 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.labels import format_count
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import network_options, try_publish
 from mesh.commands.table import format_table
+from mesh.core.text import format_count
 from mesh.entries.staff import StaffList
 from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint

@@ -10,7 +10,6 @@ from typing import Any
 import click
 import trio
 
-from mesh.commands.labels import format_count
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file, yes_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
@@ -18,6 +17,7 @@ from mesh.commands.publish import network_options, try_publish
 from mesh.commands.table import format_table
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import SELLING
+from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import STOCK_CSV_BYTES_MAX
 from mesh.shell.office.lists import plan_delivery, record_delivery

@@ -7,10 +7,10 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.labels import format_count
 from mesh.commands.options import FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.csv_export import format_csv
+from mesh.core.text import format_count
 from mesh.limits import VOUCHERS_MAX
 from mesh.shell.office.lists import make_vouchers
 from mesh.shell.system.files import require_absent, write_new_file

@@ -1,4 +1,4 @@
-"""Decoding of text files, and escaping and measuring of text for terminals."""
+"""Decoding of text files, and escaping, measuring and formatting of text for people."""
 
 from __future__ import annotations
 
@@ -82,3 +82,12 @@ def display_width(text: str) -> int:
         else 1 + (unicodedata.east_asian_width(char) in {"W", "F"})
         for char in text
     )
+
+
+def format_count(number: int, singular: str, plural: str = "") -> str:
+    """Return a number with its noun.
+
+    >>> format_count(1, "device"), format_count(1200, "entry", "entries")
+    ('1 device', '1,200 entries')
+    """
+    return f"{number:,} {singular if number == 1 else plural or singular + 's'}"

@@ -10,8 +10,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from mesh.core.text import format_count
 from mesh.dashboard import sections
-from mesh.dashboard.text import amount, clock, count, name_list
+from mesh.dashboard.text import amount, clock, name_list
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
 from mesh.views.night.faults import FAULT_CODES
@@ -112,7 +113,7 @@ def _problems(report: NightReport) -> Markup:
     if not items:
         return sections.section("problems", "Problems", sections.note("None reported."))
     return sections.section(
-        "problems", f"{count(len(report.problems), 'problem')}, most urgent first", tag("ol", items)
+        "problems", f"{format_count(len(report.problems), 'problem')}, most urgent first", tag("ol", items)
     )
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence, Sized
+from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import Final, TypeVar
 
-from mesh.dashboard.text import amount, clock, count, name_list, natural_order
+from mesh.core.text import format_count
+from mesh.dashboard.text import amount, clock, name_list, natural_order
 from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, is_forwarding, lag_by_serial, lamp
 from mesh.views.monitoring.urgent_updates import UpdateType
 from mesh.views.night.backlogs import describe_updates
@@ -21,19 +22,13 @@ from mesh.views.night.report import (
     SellingDevice,
     ZoneBacklog,
 )
-from mesh.views.wristbands.losses import LossAccount
+from mesh.views.reports.labels import LOSS_LABELS
 from mesh.web.markup import Content, Markup, tag
 
 ROWS_MAX: Final = 300
 """The length of any one list. `tapmesh night --json` has no limit."""
 _UNFOLDED_ROWS: Final = 4
 _UNFOLDED_DEVICES_MAX: Final = 12
-_LOSS_TYPES: Final[Mapping[str, str]] = {
-    LossAccount.LOSS: "Loss",
-    LossAccount.SUSPENSE: "In suspense",
-    LossAccount.UNPOSTED: "Possible loss",
-    LossAccount.BORNE_BY_VENUE: "Reimbursed by the venue",
-}
 _Item = TypeVar("_Item")
 
 
@@ -150,9 +145,9 @@ def _device_state(report: NightReport, device: SellingDevice, lag_entries: int) 
     if device.money.missing_minor:
         parts.append(f"at least {amount(report, device.money.missing_minor)} not synced")
     elif device.missing_entries:
-        parts.append(f"{count(device.missing_entries, 'entry', 'entries')} not synced")
+        parts.append(f"{format_count(device.missing_entries, 'entry', 'entries')} not synced")
     elif lag_entries:
-        parts.append(f"{count(lag_entries, 'entry', 'entries')} to sync")
+        parts.append(f"{format_count(lag_entries, 'entry', 'entries')} to sync")
     if presence.reached_by is not None and not presence.is_active and not device.is_complete:
         parts.append(f"last contact with {presence.reached_by.name} at {clock(report, presence.reached_by.time_ms)}")
     if device.has_later_sales:
@@ -178,13 +173,17 @@ def latency(report: NightReport) -> Markup:
         )
         for name, ms in percentiles.items()
     )
-    footnote = note(f"{count(taps.taps, 'tap')}. The slowest reader is {taps.slowest_device}.")
+    footnote = note(f"{format_count(taps.taps, 'tap')}. The slowest reader is {taps.slowest_device}.")
     return section("latency", "Tap latency", tag("div.percentiles", rows), footnote)
 
 
 def gateways(report: NightReport) -> Markup:
     def row(gateway: Gateway) -> Sequence[Content]:
-        waiting = "–" if gateway.unforwarded_entries is None else count(gateway.unforwarded_entries, "entry", "entries")
+        waiting = (
+            "–"
+            if gateway.unforwarded_entries is None
+            else format_count(gateway.unforwarded_entries, "entry", "entries")
+        )
         return gateway.name, _gateway_state(report, gateway), waiting
 
     def table(some: Sequence[Gateway]) -> Markup:
@@ -238,7 +237,7 @@ def drawers(report: NightReport) -> Markup | None:
 def losses(report: NightReport) -> Markup | None:
     def table(some: Sequence[Loss]) -> Markup:
         rows = (
-            (_LOSS_TYPES.get(loss.account, loss.account), loss.text, amount(report, loss.amount_minor)) for loss in some
+            (LOSS_LABELS.get(loss.account, loss.account), loss.text, amount(report, loss.amount_minor)) for loss in some
         )
         return _table(("Type", "Reason", report.currency), rows)
 

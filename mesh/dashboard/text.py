@@ -29,10 +29,6 @@ def _wording(report: NightReport) -> Wording:
     return Wording(Currency(report.currency, report.exponent), report.unix_ms)
 
 
-def count(number: int, singular: str, plural: str = "") -> str:
-    return f"{number:,} {singular if number == 1 else plural or singular + 's'}"
-
-
 def name_list(names: Sequence[str]) -> str:
     return ", ".join(names[:_NAMES_MAX]) + (", …" if len(names) > _NAMES_MAX else "")
 

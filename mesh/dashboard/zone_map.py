@@ -13,8 +13,9 @@ from heapq import nlargest
 from operator import attrgetter
 from typing import Final
 
+from mesh.core.text import format_count
 from mesh.dashboard.sections import note, section
-from mesh.dashboard.text import clock, count
+from mesh.dashboard.text import clock
 from mesh.dashboard.zones import Zone, is_forwarding, lamp, presence_lamp, reachable_serials
 from mesh.views.night.report import Link, NightReport
 from mesh.web.markup import Content, Markup, tag
@@ -183,7 +184,7 @@ def _couriers(report: NightReport, box: _Box) -> Iterator[Content]:
         yield _label("courier", courier.name, box.width - 36, x=30, y=y)
         yield _label("", seen, box.width - 32, x=30, y=y + _LINE - 2)
         if sources:
-            load = f"Has sales from {count(len(sources), 'bar')}"
+            load = f"Has sales from {format_count(len(sources), 'bar')}"
             yield _label("", load, box.width - 32, x=30, y=y + 2 * (_LINE - 2))
 
 

@@ -51,7 +51,7 @@ LINES: Final = (
     Line(Row.LIVE, "  relay delay at 3 sales/s", "{average_relay_p50_ms:.0f} / {average_relay_p99_ms:.0f} ms"),
     Line(Row.LIVE, "share of a core at 0, 3, 100 sales/s", _CORE_SHARES),
     Line(Row.LIVE, "  machine too busy for these figures", "{too_busy}", "no"),
-    Line(Row.LIVE_TAP, "software time per tap, no load: p50 / p99", "{quiet_p50_ms:.1f} / {quiet_p99_ms:.1f} ms"),
+    Line(Row.LIVE_TAP, "software overhead per tap, no load: p50 / p99", "{quiet_p50_ms:.1f} / {quiet_p99_ms:.1f} ms"),
     Line(Row.LIVE_TAP, "  p99.9", "{quiet_p99_9_ms:.1f} ms of {quiet_taps:,} taps"),
     Line(Row.LIVE_TAP, "  at 100 live sales a second", "{peak_p50_ms:.1f} / {peak_p99_ms:.1f} ms", "p50 3.2 ms"),
     Line(Row.LIVE_TAP, "  p99.9", "{peak_p99_9_ms:.1f} ms of {peak_taps:,} taps", "21 ms"),
@@ -85,7 +85,7 @@ LINES: Final = (
     Line(Row.METRICS, "scrape: reader, gateway, service", "{reader_ms:.0f}, {gateway_ms:.0f}, {settlement_ms:.0f} ms"),
     Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.55 or more"),
     Line(Row.SYNC, "  a bare node, without payment views", "{bare_share_of_limit:.2f}"),
-    Line(Row.TAP, "software time while catching up, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "3.2 / 21 ms"),
+    Line(Row.TAP, "overhead while catching up, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "3.2 / 21 ms"),
     Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "3.2 / 21 ms"),
 )
 

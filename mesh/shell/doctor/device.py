@@ -19,7 +19,7 @@ from typing import Final
 import apsw
 
 from mesh.core.kinds import Role
-from mesh.core.text import printable
+from mesh.core.text import format_count, printable
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
 from mesh.shell.identity.enrolment import REQUEST_FILE
@@ -28,7 +28,7 @@ from mesh.shell.service.notice_text import roles, roles_text
 from mesh.shell.service.program import clock_warning
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
-from mesh.shell.service.status_text import format_count, format_duration
+from mesh.shell.service.status_text import format_duration
 from mesh.shell.storage.damage import MARKER_SUFFIX, explain_own_damage, explain_replica_damage
 from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability

@@ -19,6 +19,7 @@ from typing import Any, Final
 from zeroconf import ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.text import format_count
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError, TapmeshError
 from mesh.limits import DISCOVERED_NAMES_MAX
@@ -38,7 +39,6 @@ from mesh.shell.net.mdns import (
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.probe import Prober, ProbeResult, ProbeVerdict
 from mesh.shell.service.status_socket import connect_status
-from mesh.shell.service.status_text import format_count
 from mesh.shell.system.output import Json
 
 PROBE_TYPE: Final = "_tapmesh-probe._tcp.local."

@@ -74,7 +74,7 @@ def _emit_revocation(notice: notices.RevocationReceived, device: Device, output:
     subject = f"THIS DEVICE, {name}," if own else name
     caveat = ". The office signed two revocations with that number: only entries within both cutoffs are valid"
     text = (
-        f"REVOKED: {subject} is no longer trusted (the office's revocation {statement.number}). Entries "
+        f"REVOKED: {subject} is no longer trusted (revocation {statement.number}). Entries "
         f"that stay valid: {cutoff or 'none'}. Its other sales are kept and the bar is "
         f"paid{caveat if len(device.node.revocations.holding(statement.serial)) > 1 else ''}"
     )
