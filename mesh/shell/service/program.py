@@ -36,7 +36,7 @@ from mesh.device.neighbours import RELEASE_MS
 from mesh.errors import LocalError
 from mesh.limits import ZONE_CHARS_MAX
 from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.notices import DeviceNotice, PeerInSync
+from mesh.shell.devices.notices import DeviceNotice, ForkDetected, PeerInSync
 from mesh.shell.devices.rules_version import announce_upgrade
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.monitoring.port import open_monitor
@@ -359,7 +359,7 @@ async def _forward_input(
 
 async def _emit_notices(notices: trio.MemoryReceiveChannel[DeviceNotice], device: Device, output: Output) -> None:
     async for notice in notices:
-        if isinstance(notice, PeerInSync):
+        if isinstance(notice, PeerInSync | ForkDetected):
             await device.replica.flushed()  # Whoever sees the event may stop this process, or read its files.
         emit_notice(notice, device, output)
 
