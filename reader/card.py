@@ -279,10 +279,10 @@ def next_record(
     if max(balance, spent) > AMOUNT_MINOR_MAX:
         maximum = currency.format(AMOUNT_MINOR_MAX)
         raise BalanceTooHigh(
-            _("a wristband holds and spends at most {amount}. Nothing was charged.").format(amount=maximum)
+            _("enter a smaller amount: a wristband's limit is {amount}. Nothing was charged.").format(amount=maximum)
         )
     if current is not None and current.seq >= CARD_SEQ_MAX:
-        raise CardWornOut(_("this wristband has been written as often as it can be: replace it. Nothing was charged."))
+        raise CardWornOut(_("replace this wristband at a till: it is worn out. Nothing was charged."))
     return WristbandRecord(
         card=card,
         event=event,
@@ -304,15 +304,15 @@ def check_capacity(record: WristbandRecord, currency: Currency) -> None:
     if max(record.balance, record.offline_spent) > PACKED_AMOUNT_MINOR_MAX:
         maximum = currency.format(PACKED_AMOUNT_MINOR_MAX)
         raise BalanceTooHigh(
-            _("a wristband of this kind holds and spends at most {amount}. Nothing was charged.").format(amount=maximum)
+            _("enter a smaller amount: the limit for this type of wristband is {amount}. Nothing was charged.").format(amount=maximum)
         )
     if record.seq > PACKED_SEQ_MAX:
-        raise CardWornOut(_("this wristband has been written as often as it can be: replace it. Nothing was charged."))
+        raise CardWornOut(_("replace this wristband at a till: it is worn out. Nothing was charged."))
     if record.seq - record.allowance_seq > PACKED_TAPS_MAX or record.period > PACKED_PERIOD_MAX:
         raise AllowanceUsedUp(
             _(
-                "this wristband was used {taps} times, or for {periods} periods, without the venue's office, and "
-                "counts no further: try again when the network is back, or replace it. Nothing was charged."
+                "try again when online, or replace this wristband: it has been offline for {taps} payments or {periods} "
+                "periods. Nothing was charged."
             ).format(taps=PACKED_TAPS_MAX, periods=PACKED_PERIOD_MAX)
         )
 

@@ -20,7 +20,7 @@ from mesh.shell.system.output import Output
 SCREEN_PORT: Final = 7480
 BY_HAND: Final = "by hand"
 DEVICE_HELP: Final = "NFC reader: 'usb' (auto-detect), 'tty:USB0:pn532' (serial PN532) or 'none' (no wristbands)."
-TEXTS_HELP: Final = "Translation file (.po or .toml) for pages, receipts and reports; see 'tapmesh reader texts'."
+TEXTS_HELP: Final = "Language of the page, receipts and reports: de, fr, or a translation file (.po or .toml)."
 
 
 class CardTerminalType(EndpointType):
@@ -72,7 +72,7 @@ def run(
     At a till (top-up station):
       topup 20.00    refund 3.00    payout    issue    reissue 3f9a-77c2    correct
 
-    An order stays open until a wristband is presented or the order is cancelled. 'void' reverses the last sale and
+    An order stays open until a wristband is tapped or the order is cancelled. 'void' reverses the last sale and
     needs the wristband that paid. With no order open, a tap shows the wristband's balance, number and last five
     transactions.
     """
@@ -100,6 +100,7 @@ def print_texts(as_po: bool, source: str | None) -> None:
     \b
     Examples:
       tapmesh reader texts --po > de.po
+      tapmesh reader texts --from de > own.po
       tapmesh reader texts --from german.toml > de.po
       tapmesh reader run --texts de.po ...
 

@@ -196,14 +196,14 @@ class _Greeting:
     def opened(self, address: str) -> None:
         from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415
 
-        echo(f"{self._name} is open. Its page, for this machine's browser:")
+        echo(f"{self._name} is open. Use this address in a browser on this machine:")
         echo(f"  {address}")
         if self._has_open_drawer:
             echo("The drawer has no closing count, so the previous day continues. You can sell.")
         else:
-            echo("First count the money in the drawer, and type it here, for example:  float 100")
-        echo("In the evening count it again, and type:  count 82.50")
-        echo("The count ends the night. Ctrl-C closes only this program, and the night stays as it is.")
+            echo("Count the cash in the drawer and enter the float, for example:  float 100")
+        echo("At closing time, count it again and enter the total:  count 82.50")
+        echo("The count closes the night. Ctrl-C only stops this program.")
         if self._browser:
             # Pass the launch file because the URL contains the access key and other users can see command lines. Use a
             # thread because some browsers block until their window is closed.

@@ -83,7 +83,7 @@ class Currency:
         amount_minor = int((match["whole"] or "0") + (match["decimals"] or "").ljust(self.exponent, "0"))
         if amount_minor > maximum_minor:
             limit = self.format(maximum_minor)
-            raise BadAmount(_("{text} is more than any amount allowed here, {limit}").format(text=text, limit=limit))
+            raise BadAmount(_("{text} is above the maximum of {limit}").format(text=text, limit=limit))
         return amount_minor
 
     @property
@@ -101,11 +101,11 @@ class Currency:
             message = _("{text} is not an amount of {code}: write it like {example}")
         elif self.exponent:
             message = _(
-                "{text} may be thousands or decimals: write thousands without a separator, like {thousands}, "
-                "and decimals like {example}"
+                "{text} is ambiguous: write thousands without a separator, like {thousands}, and decimals like "
+                "{example}"
             )
         else:
-            message = _("{text} may be thousands or decimals: write thousands without a separator, like {thousands}")
+            message = _("{text} is ambiguous: write thousands without a separator, like {thousands}")
         example, thousands = self.format(1250)[4:], self.format(1250 * 10**self.exponent)[4:]
         return message.format(text=repr(text), code=self.code, example=example, thousands=thousands)
 

@@ -136,7 +136,7 @@ class FiscalDemo:
         self.stage.act("4. A courier arrives after 23 hours, just within the API's 24-hour deadline")
         for name in survivors:
             await self.registers[name].expect(
-                _fiscal_notice("a courier here by"), "a courier must come", since=marks[name]
+                _fiscal_notice("call a courier, by"), "a courier must come", since=marks[name]
             )
             self.warned.add(name)
             await self._sell(name)
@@ -180,7 +180,7 @@ class FiscalDemo:
         await self._start_gateway("Gateway", FIELD)
         for name in survivors:
             await self.registers[name].expect(
-                _fiscal_notice("orders as usual"), "all sales are declared", since=marks[name]
+                _fiscal_notice("sell as usual"), "all sales are declared", since=marks[name]
             )
             self.reopened.add(name)
             await self._sell(name)

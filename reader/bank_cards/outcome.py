@@ -37,15 +37,15 @@ _FILLER: Final = " 0#*"
 _ECHOED_TAGS: Final = (Tag.ACTION, Tag.CURRENCY, Tag.TILL)
 """Request fields that an approval must repeat, in addition to the amount."""
 _DECLINE_REASONS: Final = {
-    "04": _("the card was refused"),
-    "05": _("the terminal may not take this card"),
-    "06": _("it was given up at the terminal"),
-    "07": _("the terminal did not get to the end of it"),
-    "08": _("nobody held a card or typed a PIN in time"),
-    "09": _("the terminal did not understand this till"),
-    "11": _("staff gave it up at the terminal"),
-    "12": _("the terminal cannot do this"),
-    "13": _("the terminal does not take this currency"),
+    "04": _("the card was declined"),
+    "05": _("this card is not accepted"),
+    "06": _("it was cancelled on the terminal"),
+    "07": _("the terminal could not complete it"),
+    "08": _("the terminal timed out"),
+    "09": _("the terminal did not understand the request"),
+    "11": _("staff cancelled it on the terminal"),
+    "12": _("the terminal does not support this"),
+    "13": _("the terminal does not accept this currency"),
 }
 """`AF` codes that mean no money moved."""
 _AUTHORISED: Final = frozenset({"01", "02", "03"})
@@ -82,17 +82,17 @@ def classify(request: _Fields, messages: Sequence[_Fields], currency: Currency) 
     # After the cancel button is pressed, a terminal reports amount 0 and may echo nothing else.
     if any(_amount(message) not in {"", _amount(request)} for message in messages):
         amount = currency.format(int(request[Tag.AMOUNT]))
-        return unknown(_("the card terminal answered for another amount than {amount}").format(amount=amount))
+        return unknown(_("the card terminal reported an amount other than {amount}").format(amount=amount))
     *earlier, last = messages
     is_consistent = all(message.get(tag, request[tag]) == request[tag] for message in messages for tag in _ECHOED_TAGS)
     if is_consistent and all(map(_is_interim, earlier)):
         status, cause = last.get(Tag.STATUS), last.get(Tag.CAUSE, "")
         if status == PaymentStatus.NOT_DONE and cause not in _AUTHORISED:
-            return declined(_DECLINE_REASONS.get(cause, _("the terminal did not say why")))
+            return declined(_DECLINE_REASONS.get(cause, _("the terminal gave no reason")))
         is_echoed = _amount(last) != "" and all(tag in last for tag in _ECHOED_TAGS)
         if status == PaymentStatus.DONE and is_echoed and not _is_interim(last) and cause not in _DECLINE_REASONS:
             return TerminalResponse(TerminalOutcome.PAID, _masked_reference(last))
-    return unknown(_("the answer of the card terminal is not clear"))
+    return unknown(_("the card terminal's response is unclear"))
 
 
 def _is_interim(message: _Fields) -> bool:

@@ -53,7 +53,7 @@ class CardTerminal:
         """
         number = NUMBERS.get(currency.code)
         if number is None:
-            return declined(_("card terminals do not know the currency {code}").format(code=currency.code))
+            return declined(_("card terminals do not support the currency {code}").format(code=currency.code))
         if currency.exponent != _DECIMALS:
             return declined(
                 _("card terminals take amounts with two decimals, and {code} has {decimals}").format(
@@ -68,7 +68,7 @@ class CardTerminal:
             return declined(str(error))
         except (OSError, ValueError, trio.TooSlowError):  # ValueError: invalid host name.
             return declined(
-                _("the card terminal at {address} does not answer: is it on, and on this network?").format(
+                _("the card terminal at {address} is not responding: check its power and network").format(
                     address=self._address
                 )
             )
@@ -86,7 +86,7 @@ async def send_request(
     """Send a request once and classify the response, as in :meth:`CardTerminal.charge`. Leaves the stream open."""
     reader = MessageReader()
     with trio.move_on_after(CARD_TERMINAL_ANSWER_S_MAX):
-        response = unknown(_("the card terminal hung up before it had answered"))
+        response = unknown(_("the card terminal disconnected without responding"))
         try:
             await stream.send_all(encode_message(request))
             while await _receive_response(stream, reader):
@@ -100,10 +100,10 @@ async def send_request(
         except BadCaisseMessage as error:
             if on_unclear is not None:
                 await on_unclear()
-            return unknown(_("the answer of the card terminal cannot be read ({error})").format(error=error))
+            return unknown(_("the card terminal's response is invalid ({error})").format(error=error))
         return response
     return unknown(
-        _("the card terminal has not answered for {seconds} s").format(seconds=f"{CARD_TERMINAL_ANSWER_S_MAX:.0f}")
+        _("the card terminal has not responded for {seconds} s").format(seconds=f"{CARD_TERMINAL_ANSWER_S_MAX:.0f}")
     )
 
 

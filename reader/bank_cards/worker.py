@@ -16,7 +16,7 @@ from reader.bank_cards.terminal import CardTerminal, OnUnclear
 from reader.tap.commands import BankCardResult, Command
 from reader.tap.events import CardCharged, CardNotCharged, CardResultUnknown, RequestCardPayment, TerminalResult
 
-STILL_BUSY: Final = _("the terminal is still busy with the card before")
+STILL_BUSY: Final = _("the terminal is still busy with the previous card")
 
 
 class CardTerminalWorker:

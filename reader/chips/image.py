@@ -132,7 +132,7 @@ def load_image(path: Path) -> CardImage:
     except OSError as error:
         raise BadImage(f"no wristband at {path}: {error.strerror}") from error
     except PeerError as error:
-        raise BadImage(f"{path} is not a wristband's image: {error}") from error
+        raise BadImage(f"{path} is not a wristband image: {error}") from error
     match fields:
         case [version, bytes(uid), bytes(serial), bytes(memory), list(history)] if version == IMAGE_VERSION:
             earlier = [snapshot for snapshot in history if isinstance(snapshot, bytes) and len(snapshot) == len(memory)]

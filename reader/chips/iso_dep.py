@@ -65,7 +65,7 @@ class IsoDepChip:
             self._slots_offset = NDEF_FIRST
             return ChipIdentity(self._uid, b"")
         if len(response) != SERIAL_BYTES + len(STATUS_OK):
-            raise ChipRefused(_("this chip answers to our name but not as a wristband does"))
+            raise ChipRefused(_("this chip is not a valid wristband"))
         return ChipIdentity(self._uid, response[:SERIAL_BYTES])
 
     def enter(self, card: WristbandContext | None) -> None:
@@ -95,7 +95,7 @@ class IsoDepChip:
         if response[-2:] != STATUS_OK:
             status = response[-2:].hex() or "nothing"
             raise ChipRefused(
-                _("this is not a wristband of ours, or it is out of order (status {status})").format(status=status)
+                _("this wristband is faulty, or is not one of ours (status {status})").format(status=status)
             )
         return response[:-2]
 

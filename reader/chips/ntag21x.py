@@ -122,7 +122,7 @@ class Ntag21xChip:
         layout = VERSIONS.get(version)
         if layout is None:
             description = UNSUPPORTED_CHIPS.get(
-                version, _("of a kind that is not known here, perhaps an imitation of an NTAG213")
+                version, _("of an unknown type, possibly a counterfeit NTAG213")
             )
             raise ChipRefused(_("this wristband cannot be used: its chip is {chip}").format(chip=description))
         self._layout = layout
@@ -130,12 +130,12 @@ class Ntag21xChip:
 
     def enter(self, card: WristbandContext | None) -> None:
         if card is None:
-            raise ChipRefused(_("this device has no venue document yet, and cannot read this wristband without it"))
+            raise ChipRefused(_("connect this reader to another device first: it needs the venue configuration to read this wristband"))
         if card.mac_key is None:
             raise ChipRefused(
                 _(
-                    "this event was made before {chip} wristbands could be used: a manager allows them with 'tapmesh "
-                    "venue edit --allow-ntag'"
+                    "{chip} wristbands are not enabled for this event: a manager can run 'tapmesh venue edit "
+                    "--allow-ntag'"
                 ).format(chip=self._layout.name)
             )
         self._card, self._event = card.card, card.event
@@ -182,8 +182,7 @@ class Ntag21xChip:
         if self._transceive(bytes([PWD_AUTH]) + self._password) != self._password_ack:
             raise ChipRefused(
                 _(
-                    "this wristband is locked with a password that is not this event's: it is from another event, or "
-                    "a copy"
+                    "this wristband is from another event, or is a copy: its password does not match"
                 )
             )
         self._is_authenticated = True
@@ -196,7 +195,7 @@ class Ntag21xChip:
 
     def _write(self, page: int, data: bytes) -> None:
         if self._transceive(bytes([WRITE, page]) + data) != ACK:
-            raise ChipRefused(_("the wristband refuses to be written: it is locked, or worn out"))
+            raise ChipRefused(_("this wristband is write-protected or worn out"))
 
 
 def tap_commands(layout: NtagLayout, *, is_first: bool) -> list[tuple[str, bytes]]:

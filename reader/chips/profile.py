@@ -42,7 +42,7 @@ class ChipIdentity:
 
     def __post_init__(self) -> None:
         if not self.uid and not self.serial:
-            raise ChipRefused(_("this wristband cannot be used: its chip gives itself another number at each tap"))
+            raise ChipRefused(_("this wristband cannot be used: its chip has a random ID"))
 
 
 @dataclass(frozen=True, slots=True)

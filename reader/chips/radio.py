@@ -109,7 +109,7 @@ class Radio:
                 found.uid, lambda command: self._exchange_type_2(line, command), lambda: self._is_present(found)
             )
         raise ChipRefused(
-            _("this wristband cannot be used: its chip is of another kind (SAK {sak})").format(sak=f"{sak:02x}")
+            _("this wristband cannot be used: its chip type is not supported (SAK {sak})").format(sak=f"{sak:02x}")
         )
 
     def _is_present(self, found: DetectedChip) -> bool:
@@ -148,7 +148,7 @@ class Radio:
         try:
             yield
         except (nfc.tag.TagCommandError, nfc.clf.CommunicationError) as error:
-            raise ChipLost(_("the wristband was pulled away")) from error
+            raise ChipLost(_("the wristband was removed too early")) from error
         except DRIVER_ERRORS as error:
             self.poll()  # Raises NoReaderDevice if the reader no longer works.
             raise ChipLost(_("the NFC reader reported an error ({error})").format(error=error)) from error
@@ -257,5 +257,6 @@ def _stable_uid(uid: bytes) -> bytes:
 
 def _device_lost_message(error: Exception) -> str:
     return _(
-        "the NFC reader no longer answers ({error}): plug it in again and start anew; an open tap is resolved then"
+        "the NFC reader is not responding ({error}): reconnect it and restart the program. An unfinished tap is "
+        "resolved then"
     ).format(error=error)

@@ -30,11 +30,11 @@ def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
     rows, wristband = [sentence(card, account, currency)], wristband_number(card)
     if account.sides:
         rows += [f"  {number}  {describe_side(side, currency)}" for number, side in enumerate(account.sides, 1)]
-        rows.append("Type 'reissue not 1' if he did not pay 1, and so on; or 'reissue' if he paid all of it.")
+        rows.append("Type 'reissue not 1' to dispute number 1, and so on; or 'reissue' to dispute nothing.")
         rows.append(f"A manager can unblock this wristband instead: see 'tapmesh cases show {wristband}'.")
     else:
         rows += [f"  {describe_side([line], currency)}" for line in account.lines]
-        rows += [f"Type 'reissue' for {label}." for label, _command in offers(card, account, currency)]
+        rows += [f"{label}: type 'reissue'." for label, _command in offers(card, account, currency)]
         rows.append(f"A manager can credit someone else's purchases: see 'tapmesh cases history {wristband}'.")
     return "".join(f"\n       {line}" for line in rows)
 
@@ -44,9 +44,9 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     if not account.lines:
         return ""
     number, balance = wristband_number(card), currency.format(max(0, account.account_minor))
-    cloned = _("It was copied, and both were used. Ask the guest what he did not pay.") if account.sides else ""
-    has = _("Wristband {number} has {balance} in its account.").format(number=number, balance=balance)
-    spent = _("The wristband shows that {amount} of it was spent.").format(
+    cloned = _("This wristband was copied. Which purchases does the guest not recognise?") if account.sides else ""
+    has = _("Wristband {number}: account balance {balance}.").format(number=number, balance=balance)
+    spent = _("According to the wristband, {amount} of that has been spent.").format(
         amount=currency.format(account.withheld_minor)
     )
     return sentences(has, spent if account.withheld_minor else "", cloned)
@@ -54,12 +54,12 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
 
 def offers(card: bytes, account: MiniStatement, currency: Currency) -> tuple[tuple[str, str], ...]:
     """Return the reissue options as pairs of label and command."""
-    dispute = _("Not his: {amount} at {devices}")
+    dispute = _("Dispute {amount} at {devices}")
     labels = [
         dispute.format(amount=currency.format(_total_spent(side)), devices=_device_names(side))
         for side in account.sides
     ]
-    move = _("All his: {amount} onto a new wristband") if labels else _("{amount} onto a new wristband")
+    move = _("No dispute: move {amount} to a new wristband") if labels else _("Move {amount} to a new wristband")
     labels.append(move.format(amount=currency.format(account.movable_minor)))
     return tuple(zip(labels, _commands(card, account), strict=False))
 
@@ -90,7 +90,7 @@ def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: C
         "; ", (join(": ", (str(index), describe_side(side, currency))) for index, side in enumerate(sides, 1))
     )
     return _(
-        "It was copied. If the guest did not pay one of these, type 'reissue {number} not' and its number: {purchases}"
+        "It was copied. To dispute one of these, type 'reissue {number} not' and its number: {purchases}"
     ).format(number=number, purchases=purchases)
 
 
@@ -101,7 +101,7 @@ def describe_side(side: Sequence[AccountLine], currency: Currency) -> str:
     ]
     if len(side) > LINES_MAX:
         purchases.append(
-            _("{count} more, {amount} in all").format(
+            _("{count} more, {amount} in total").format(
                 count=len(side) - LINES_MAX, amount=currency.format(_total_spent(side))
             )
         )
@@ -114,11 +114,11 @@ def missing_text(missing: Iterable[MissingWrite], writer_name: Callable[[bytes],
     for write in missing:
         entries[write.is_untrusted].append(_describe_write(write, writer_name(write.record), currency))
     absent = _(
-        "Entries that have not come here: {entries}. When they come, the same command moves the rest. If that device "
-        "is lost, a manager can credit a top-up or a disputed purchase: see 'tapmesh cases history'"
+        "Not synced yet: {entries}. Repeat the command after they sync to move the rest. If that device is lost, a "
+        "manager can credit a top-up or a disputed purchase: see 'tapmesh cases history'"
     )
     untrusted = _(
-        "Entries of a revoked or untrusted device: {entries}. If the guest made such a top-up, or did not make such a "
+        "Recorded by a revoked or untrusted device: {entries}. If the guest made such a top-up, or did not make such a "
         "purchase, a manager can credit it: see 'tapmesh cases history'"
     )
     texts = ((absent, entries[False]), (untrusted, entries[True]))
@@ -131,8 +131,8 @@ def _describe_write(write: MissingWrite, writer: str, currency: Currency) -> str
         return _("taps of unknown amount, the last at {writer}").format(writer=writer)
     amount = currency.format(abs(credited - spent))
     if credited > spent:
-        return _("{amount} put on at {writer}, not counted").format(amount=amount, writer=writer)
-    return _("{amount} paid at {writer}, taken off").format(amount=amount, writer=writer)
+        return _("top-up of {amount} at {writer} (not included)").format(amount=amount, writer=writer)
+    return _("payment of {amount} at {writer} (deducted)").format(amount=amount, writer=writer)
 
 
 def _total_spent(side: Sequence[AccountLine]) -> int:

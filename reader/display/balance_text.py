@@ -17,7 +17,7 @@ def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
     lines = [f"  (wristband {wristband_number(card)})", *(_line(line, currency) for line in account.lines)]
     if account.shortfall_minor:
         shortfall = currency.format(account.shortfall_minor)
-        lines.append(f"       The venue's ledger has {shortfall} more than this wristband: a till types 'correct'.")
+        lines.append(f"       This wristband shows {shortfall} too little: type 'correct' at a till to sync it.")
     return "\n".join(lines)
 
 
@@ -28,7 +28,7 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     caption = _("Wristband {number}").format(number=wristband_number(card))
     if not account.shortfall_minor:
         return caption
-    shortfall = _("The venue's ledger has {amount} more than it shows: a till corrects it.")
+    shortfall = _("It shows {amount} too little: a till can sync the balance.")
     return join(". ", (caption, shortfall.format(amount=currency.format(account.shortfall_minor))))
 
 
@@ -71,5 +71,5 @@ def _line(line: AccountLine, currency: Currency) -> str:
     sign = "-" if line.change_minor < 0 else "+"
     amount, left = currency.format(abs(line.change_minor)), currency.format(line.balance_minor)
     if line.operation is None:
-        return f"       {sign} {amount} at {line.device_name}, left {left}; no other device has told of it yet"
-    return f"       {sign} {amount} {OPERATIONS[line.operation].name} at {line.device_name}, left {left}"
+        return f"       {sign} {amount} at {line.device_name}, balance {left} (not synced)"
+    return f"       {sign} {amount} {OPERATIONS[line.operation].name} at {line.device_name}, balance {left}"

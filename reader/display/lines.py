@@ -23,8 +23,8 @@ from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOr
 from reader.wristbands.authorisation import DeclineReason
 
 _GREEN_INSTRUCTIONS: Final = {
-    Operation.PAYOUT: ": hand this much out in cash",
-    Operation.VOID: ": taken back, hand nothing out",
+    Operation.PAYOUT: ": hand over this amount in cash",
+    Operation.VOID: ": refunded to the wristband",
 }
 _ASK_FOR_TAP: Final = frozenset({TapNotice.ARMED, TapNotice.STILL_ARMED, TapNotice.VOID_ARMED, TapNotice.TAKE_AWAY})
 _ROUNDED_NOTICES: Final = frozenset(
@@ -36,15 +36,16 @@ _ROUNDED_NOTICES: Final = frozenset(
 def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_ABILITIES) -> str:
     match screen:
         case Green(intent=intent, balance_minor=balance, already_paid=True):
-            before = "PAID before, serve" if is_served(intent) else "DONE before"
+            before = "ALREADY PAID, serve" if is_served(intent) else "ALREADY DONE"
             return f"GREEN  {before}: {_tap_result(intent, currency)}; {_balance_text(intent, balance, currency)}"
         case Green(intent=intent, balance_minor=balance, ms=milliseconds):
             done = _tap_result(intent, currency, _GREEN_INSTRUCTIONS.get(intent.operation, ""))
             return f"GREEN  {done}; {_balance_text(intent, balance, currency)}  [{milliseconds:.0f} ms]"
         case events.OrderSettled():
             return payment_text.settled_line(screen, currency)
-        case Red(card=card, account=account):
-            return f"RED    {decline_text(screen, abilities)}{assistance.text(card, account, currency)}"
+        case Red(card=card, account=account, refusal=refusal):
+            detail = refusal.detail and f"\n       ({refusal.detail})"
+            return f"RED    {decline_text(screen, abilities)}{detail}{assistance.text(card, account, currency)}"
         case Amber() | CommandRejected():
             return f"AMBER  {notice_text(screen, currency, abilities)}"
         case Balance(card=card, balance_minor=balance, account=account):
@@ -65,7 +66,7 @@ def is_served(intent: Intent) -> bool:
 def _tap_result(intent: Intent, currency: Currency, instruction: str = "") -> str:
     order = order_text(intent, currency)
     if intent.cash_minor is not None:
-        verb = "hand out" if intent.operation is Operation.PAYOUT and instruction else "rounded to"
+        verb = "hand over" if intent.operation is Operation.PAYOUT and instruction else "rounded to"
         return f"{order}: {verb} {currency.format(intent.cash_minor)} in cash"
     return f"{order}, paid by card" if intent.is_paid_by_card else order + instruction
 
@@ -93,6 +94,7 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
                 "reason": refusal.reason.value,
                 "staff": refusal.staff,
                 "attendee": refusal.attendee,
+                **({"detail": refusal.detail} if refusal.detail else {}),
                 "card": card.hex(),
                 **number,
                 **order_data,
@@ -174,8 +176,8 @@ def decline_text(screen: Red, abilities: Abilities) -> str:
 
 
 def _cancelled_torn_tap_text(order: str) -> str:
-    corrects = with_console_text(_("touches {button}").format(button=_("Correct what it shows")), "types 'correct'")
-    text = _("{order} cancelled, and not counted. The wristband may show it all the same: then a till {corrects}.")
+    corrects = with_console_text(_("can use {button}").format(button=_("Sync balance")), "can type 'correct'")
+    text = _("{order} cancelled and not recorded. If the wristband still shows it, a till {corrects}.")
     return text.format(order=order, corrects=corrects)
 
 
@@ -183,11 +185,11 @@ def previous_order_text(previous: PreviousOrder, currency: Currency, *, is_repla
     """Say what became of the order that a command displaced. Empty if there was none."""
     if previous.ended is not None and previous.ended.operation is Operation.SALE:
         replaced = _("It replaces the {order}, which was not charged.")
-        ended = _("The {order} waits no more, and was not charged.")
+        ended = _("The {order} was cancelled and not charged.")
     else:
-        replaced = _("It replaces the {order}, which was not done.")
-        ended = _("The {order} waits no more, and was not done.")
-    unfinished = _("The {order} is not finished: hold its wristband here once more.")
+        replaced = _("It replaces the {order}, which was not completed.")
+        ended = _("The {order} was cancelled.")
+    unfinished = _("The {order} is not finished: tap its wristband again.")
     texts = ((replaced if is_replaced else ended, previous.ended), (unfinished, previous.unfinished))
     return sentences(*(text.format(order=order_text(order, currency)) for text, order in texts if order is not None))
 
@@ -197,7 +199,7 @@ def order_text(order: Intent | Basket | Amber, currency: Currency) -> str:
     if order.operation is None:
         return _("the order")
     if order.operation is Operation.PAYOUT and not order.amount_minor:
-        return _("payout of what is left")
+        return _("payout of the whole balance")
     if order.operation is Operation.ISSUE and not order.amount_minor:
         return _("issue of a new wristband")
     if (items := products_of(order)) and order.operation is Operation.SALE and not order.is_refund:

@@ -26,19 +26,18 @@ class NoticeStyle:
 
 
 TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
-    TapNotice.ARMED: NoticeStyle(_("{order}: hold a wristband to the reader, or cancel.")),
-    TapNotice.STILL_ARMED: NoticeStyle(_("{order} still waits: hold a wristband to the reader, or cancel.")),
+    TapNotice.ARMED: NoticeStyle(_("{order}: tap a wristband, or cancel.")),
+    TapNotice.STILL_ARMED: NoticeStyle(_("{order} is still waiting: tap a wristband, or cancel.")),
     TapNotice.TAKE_AWAY: NoticeStyle(
-        _("{order}: take this wristband away first, then hold the one that the order is for."),
-        _("TAKE IT AWAY"),
-        _("Please take your wristband away."),
+        _("{order}: remove this wristband, then tap the one that the order is for."),
+        _("REMOVE WRISTBAND"),
+        _("Please remove your wristband."),
     ),
     TapNotice.WAITED_TOO_LONG: NoticeStyle(
         _(
-            "{order} waited too long, and is cancelled. Nothing was charged: ring it up again if the guest is still "
-            "there."
+            "{order} timed out. If the guest is still here, enter it again. Nothing was charged."
         ),
-        _("TIME IS UP"),
+        _("TIMED OUT"),
         NOT_CHARGED,
         light=Light.PLAIN,
     ),
@@ -47,48 +46,46 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     ),
     TapNotice.NOT_WITHOUT_WRISTBAND: NoticeStyle(
         _(
-            "{order} may be on the wristband already, and is cancelled only if it is not. Hold it here once more, and "
-            "hand no money back before. Others can be served meanwhile."
+            "Tap the wristband again before you return any money: it may already have the {order}. You can serve other "
+            "guests meanwhile."
         ),
-        _("HOLD AGAIN"),
-        _("Please hold your wristband to the reader once more."),
+        _("TAP AGAIN"),
+        _("Please tap your wristband again."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.COUNTS_AS_PAID: NoticeStyle(
-        _("{order} may be on the wristband, so it counts as paid. Present it again, without an order."),
-        _("CHECK THE WRISTBAND"),
-        _("Please present your wristband again."),
+        _("Tap the wristband again, without an order. It may already have the {order}, so that counts as paid."),
+        _("CHECK WRISTBAND"),
+        _("Please tap your wristband again."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.NOTHING_TO_CANCEL: NoticeStyle(_("There is no order to cancel."), _("NO ORDER"), light=Light.PLAIN),
-    TapNotice.NOTHING_TO_ANSWER: NoticeStyle(_("No question is open."), _("NO QUESTION"), light=Light.PLAIN),
+    TapNotice.NOTHING_TO_ANSWER: NoticeStyle(_("There is nothing to confirm."), _("NOTHING TO DO"), light=Light.PLAIN),
     TapNotice.HOLD_AGAIN: NoticeStyle(
-        _("{order} is not finished: hold the SAME wristband again, or cancel. It is charged once at most."),
+        _("{order} is not finished: tap the SAME wristband again, or cancel. It will not be charged twice."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.UNFINISHED_AT_START: NoticeStyle(
-        _("{order} was interrupted: hold the same wristband again, or cancel. It is charged once at most.")
+        _("{order} was interrupted: tap the same wristband again, or cancel. It will not be charged twice.")
     ),
     TapNotice.ANOTHER_WRISTBAND: NoticeStyle(
         _(
-            "That is another wristband. {order} is not finished: hold the first one again, or cancel. Nothing was "
-            "charged to this one."
+            "Tap the first wristband again, or cancel: the {order} is not finished. Nothing was charged to this one."
         ),
-        _("OTHER WRISTBAND"),
-        _("Nothing was charged to this one."),
+        _("WRONG WRISTBAND"),
+        _("Nothing was charged to this wristband."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CANNOT_FOLLOW: NoticeStyle(
         _(
-            "This wristband has been used since, and does not say whether {order} was charged: cancel and send the "
-            "guest to the till. The amount stays listed as unknown until then."
+            "Cancel, and send the guest to a till. It is not known whether the {order} was charged."
         ),
-        _("TO THE TILL"),
-        _("The staff of a till can help you."),
+        _("ASK AT A TILL"),
+        _("Please ask for help at a till."),
         sound=Sound.DECLINED,
     ),
     TapNotice.EARLIER_ORDER_NOT_CHARGED: NoticeStyle(
-        _("An earlier, unfinished {order} was not charged to this wristband; it is closed."),
+        _("An earlier, unfinished {order} has been cancelled. It was not charged."),
         _("NOT CHARGED"),
         _("An earlier order was not charged."),
         light=Light.PLAIN,
@@ -99,69 +96,65 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     TapNotice.PAID_SEEN: NoticeStyle(_("{order}: done."), _("DONE"), light=Light.PLAIN),
     TapNotice.ASK_SERVED: NoticeStyle(
         _(
-            "{order} was charged and the wristband used since. Were the goods handed out? Type 'served' or "
-            "'not-served'."
+            "{order} was charged earlier. Was the guest served? Type 'served' or 'not-served'."
         ),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CHECK_NEEDED: NoticeStyle(
         _(
-            "{order}: this wristband needs a check, and the venue's office is asked. Hold the SAME wristband again in "
-            "a moment. Nothing was charged."
+            "{order}: tap the SAME wristband again in a moment. An online check is in progress. Nothing was charged."
         ),
         _("ONE MOMENT"),
         _("Your wristband is being checked. Nothing was charged."),
     ),
     TapNotice.CHECK_ANSWERED: NoticeStyle(
-        _("{order}: the venue's office has answered. Hold the SAME wristband again."),
-        _("HOLD AGAIN"),
-        _("Please hold your wristband to the reader once more."),
+        _("{order}: tap the SAME wristband again. The online check is complete."),
+        _("TAP AGAIN"),
+        _("Please tap your wristband again."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CHECK_UNANSWERED: NoticeStyle(
         _(
-            "{order}: no answer from the venue's office. Cancel, or take another payment; the guest may try a bar that "
-            "has a network. Nothing was charged."
+            "{order}: take another payment, or cancel. The online check timed out. Nothing was charged."
         ),
-        _("NO ANSWER"),
-        _("Nothing was charged. A bar with a network can check it."),
+        _("NO CONNECTION"),
+        _("Nothing was charged. Please pay another way, or try another bar."),
         sound=Sound.DECLINED,
     ),
     TapNotice.CREDITED: NoticeStyle(
-        _("{order} is given back: the venue's ledger credits it, the till corrects the wristband."),
-        _("GIVEN BACK"),
-        _("The money is yours again: the till puts it on your wristband."),
+        _("{order} was refunded to the guest's account. The wristband shows it after a till syncs the balance."),
+        _("REFUNDED"),
+        _("You have been refunded. Please visit a till to update your wristband."),
         light=Light.PLAIN,
     ),
     TapNotice.NOTHING_TO_VOID: NoticeStyle(
         _(
-            "There is no sale of this reader to take back. Nothing was changed. What another reader sold, a till "
-            "refunds."
+            "There is no sale to void at this reader. For another reader's sale, send the guest there or to a till. "
+            "Nothing was changed."
         ),
-        _("NO SALE"),
+        _("NOTHING TO VOID"),
         light=Light.PLAIN,
     ),
-    TapNotice.VOID_ARMED: NoticeStyle(_("{order}: hold the wristband that paid it to the reader again, or cancel.")),
+    TapNotice.VOID_ARMED: NoticeStyle(_("{order}: tap the wristband that paid, or cancel.")),
     TapNotice.NOT_THE_ONE_THAT_PAID: NoticeStyle(
         _(
-            "That is another wristband, and it was not changed. {order} is for the one that was held before: hold that "
-            "one, or cancel."
+            "Tap the previous wristband, or cancel: the {order} is for that one. This one was not changed."
         ),
-        _("OTHER WRISTBAND"),
-        _("Nothing was changed on this one."),
+        _("WRONG WRISTBAND"),
+        _("This wristband was not changed."),
     ),
     TapNotice.NOT_THE_OLD_ONE: NoticeStyle(
-        _("That is the old wristband, and it was not changed. {order}: hold a NEW wristband to the reader, or cancel."),
+        _("{order}: tap a NEW wristband, or cancel. This is the old one, and it was not changed."),
         _("OLD WRISTBAND"),
-        _("Please hold your new wristband to the reader."),
+        _("Please tap your new wristband."),
     ),
 }
 """Notices about a single tap."""
 ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     TapNotice.STILL_TO_PAY: NoticeStyle(_("{amount} still to {pay}. {instruction}"), sound=Sound.HOLD_AGAIN),
     TapNotice.FINISH_FIRST: NoticeStyle(
-        _("One order is not over: {amount} still to {pay}. Have it paid, or cancel it; then ring up the next one."),
-        _("ONE ORDER FIRST"),
+        _("Finish or cancel the current order first: {amount} still to {pay}."),
+        _("ORDER STILL OPEN"),
         _("One moment, please."),
     ),
     TapNotice.NOTHING_TO_PAY: NoticeStyle(
@@ -169,19 +162,18 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     ),
     TapNotice.AT_TERMINAL: NoticeStyle(
         _(
-            "{amount} by card: waiting for the card terminal. The next order waits until it answers; 'cancel' stops "
-            "waiting."
+            "{amount} by card: waiting for the card terminal. Type 'cancel' to stop waiting."
         )
     ),
     TapNotice.ASK_TERMINAL: NoticeStyle(
         _(
-            "{amount} by card: it is not known here whether the card was charged. Look at the card terminal, and type "
-            "'charged' or 'not-charged'. It is not asked again."
+            "{amount} by card: the result is unknown. Check the card terminal, then type 'charged' or 'not-charged'. "
+            "The payment will not be sent again."
         ),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CARD_NOT_CHARGED: NoticeStyle(
-        _("{amount} by card: the card was not charged{reason}. Take another payment, or cancel."),
+        _("Take another payment, or cancel. The card was not charged {amount}{reason}."),
         _("NOT CHARGED"),
         _("Your card was not charged."),
         light=Light.RED,
@@ -189,47 +181,46 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     ),
     TapNotice.SOLD_BEFORE_RESTART: NoticeStyle(
         _(
-            "{amount} was PAID before the restart{payments}: do not take the money again. Serve it if that was not "
-            "done, then type 'served'."
+            "{amount} was PAID before the restart{payments}. Do not charge again. Serve it if you have not already, "
+            "then type 'served'."
         )
     ),
     TapNotice.CHARGED_AFTER_ALL: NoticeStyle(
         _(
-            "The card terminal says that it DID charge the last card. If the guest paid in another way too, give the "
-            "money back on the terminal."
+            "The last card WAS charged after all. If the guest also paid another way, refund the card on the terminal."
         ),
         _("CARD CHARGED"),
         _("Your card was charged."),
     ),
     TapNotice.CHECK_LAST_CARD: NoticeStyle(
         _(
-            "The card terminal has now responded, and does not confirm what you entered for the last card. Look at its "
-            "display or slip. If your entry was wrong, charge or refund that amount on the terminal itself."
+            "Check the card terminal: it does not confirm your answer for the last card. If you were wrong, charge or "
+            "refund that amount on the terminal."
         ),
-        _("CHECK THE LAST CARD"),
+        _("CHECK LAST CARD"),
         _("One moment, please."),
     ),
     TapNotice.TOO_MANY_PARTS: NoticeStyle(
-        _("The order is paid in too many parts: one more has to pay all that is left, {amount}."),
-        _("TOO MANY PARTS"),
+        _("Take the remaining {amount} in one payment: this order cannot be split again."),
+        _("CANNOT SPLIT"),
         _("Please pay the rest in one go."),
     ),
     TapNotice.PART_CREDITED: NoticeStyle(
         _(
-            "The order is cancelled. The wristband's payment is refunded in the venue's ledger; the wristband shows it "
-            "once a till corrects it."
+            "Order cancelled and refunded to the guest's account. The wristband shows it after a till syncs the "
+            "balance."
         ),
         _("CANCELLED"),
-        _("The money is yours again: a till puts it on your wristband."),
+        _("Your payment was refunded. Please visit a till to update your wristband."),
         light=Light.PLAIN,
     ),
     TapNotice.TOP_UP_PAID: NoticeStyle(
-        _("{amount} is paid by card: hold the wristband to the reader, or cancel and refund the card.")
+        _("{amount} was paid by card: tap the wristband, or cancel and refund the card.")
     ),
     TapNotice.TOP_UP_WAITS: NoticeStyle(
         _(
-            "{amount} is paid by card, but is not on a wristband yet. Type 'wristband' and hold it to the reader, or "
-            "cancel and refund the card."
+            "{amount} was paid by card, but is not on a wristband yet. Type 'wristband' and tap it, or cancel and "
+            "refund the card."
         ),
         sound=Sound.HOLD_AGAIN,
     ),
@@ -238,18 +229,17 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
 _PAYING_GUEST: Final[Mapping[AnyNotice, Message]] = {
     TapNotice.FINISH_FIRST: _("A refund is not finished: {amount} still to {pay}. {instruction}"),
     TapNotice.AT_TERMINAL: _(
-        "Refund of {amount} to the card: waiting for the card terminal. The next order waits until it answers; "
-        "'cancel' stops waiting."
+        "Refund of {amount} to the card: waiting for the card terminal. Type 'cancel' to stop waiting."
     ),
     TapNotice.ASK_TERMINAL: _(
-        "Refund of {amount} to the card: it is not known here whether it was made. Look at the card terminal, and type "
-        "'charged' if it refunded the card, or 'not-charged'. It is not asked again."
+        "Refund of {amount} to the card: the result is unknown. Check the card terminal, then type 'charged' if it was "
+        "refunded, or 'not-charged'. The refund will not be sent again."
     ),
-    TapNotice.CARD_NOT_CHARGED: _("{amount} was not refunded to the card{reason}. Try again, or cancel."),
-    TapNotice.SOLD_BEFORE_RESTART: _("{amount} was GIVEN BACK before the restart. {instruction} Then type 'served'."),
+    TapNotice.CARD_NOT_CHARGED: _("Try again, or cancel. {amount} was not refunded to the card{reason}."),
+    TapNotice.SOLD_BEFORE_RESTART: _("{amount} was REFUNDED before the restart. {instruction} Then type 'served'."),
     TapNotice.CHARGED_AFTER_ALL: _(
-        "The card terminal says that it DID refund the last card. Do not refund it again. If the guest got the money "
-        "twice, charge it on the terminal."
+        "The last card WAS refunded after all. Do not refund it again. If the guest was refunded twice, charge the card "
+        "on the terminal."
     ),
 }
 """The staff texts that replace those of :data:`ORDER_NOTICES` when money goes to the guest."""
@@ -273,7 +263,7 @@ def notice_style(notice: AnyNotice, operation: Operation | None = None) -> Notic
     return NoticeStyle(notice.staff, notice.title, notice.attendee)
 
 
-CONFIRM_SERVED: Final = type_or_touch("say 'served'", _("Done"))
+CONFIRM_SERVED: Final = type_or_touch("type 'served'", _("Done"))
 
 
 def operation_variant(notice: AnyNotice, operation: Operation | None, order: str, *, is_refund: bool = False) -> str:
@@ -281,23 +271,22 @@ def operation_variant(notice: AnyNotice, operation: Operation | None, order: str
     handover = Handover.GOODS if operation is None else operation_info(operation, is_refund=is_refund).handover
     match notice:
         case TapNotice.ASK_SERVED if handover is Handover.CASH:
-            question = _("{order} was written, and the wristband used since. Did the cash change hands?")
-            answers = with_console_text(_("Touch Yes if it did, or No."), "Say 'served' if it did, or 'not-served'.")
+            question = _("{order} was completed earlier. Did the cash change hands?")
+            answers = with_console_text(_("Touch Yes if it did, or No."), "Type 'served' if it did, or 'not-served'.")
             return sentences(question.format(order=order), answers)
         case TapNotice.PAID_BEFORE_RESTART if operation is Operation.PAYOUT:
-            text = _("{order} was written before the restart: hand the cash out if that was not done, then {confirm}.")
+            text = _("{order} was completed before the restart. Hand over the cash if you have not already, then {confirm}.")
         case TapNotice.PAID_BEFORE_RESTART if handover is not Handover.GOODS:
-            text = _("{order} was DONE before the restart. It is not done again: {confirm} when you have seen this.")
+            text = _("{order} was completed before the restart. Do not repeat it. To continue, {confirm}.")
         case TapNotice.VOID_ARMED if operation is Operation.REFUND:
             text = TAP_NOTICES[TapNotice.ARMED].staff  # No wristband paid it.
         case TapNotice.VOID_ARMED | TapNotice.ARMED if is_refund and operation is Operation.SALE:
             text = _(
-                "{order}: the guest pays. Hold the guest's wristband to the reader, take another payment, or cancel."
+                "{order}: the guest pays. Tap the guest's wristband, take another payment, or cancel."
             )
         case TapNotice.CHECK_UNANSWERED if operation is Operation.PAYOUT:
             text = _(
-                "{order}: no answer from the venue's office. Pay nothing out: cancel, and try again when the network "
-                "is back, or let the office call."
+                "{order}: do not pay out. Cancel, and try again when the network is back. The online check timed out."
             )
         case _:
             return ""

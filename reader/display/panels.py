@@ -38,8 +38,8 @@ BALANCE_S: Final = 12.0
 HELP_S: Final = 120.0
 """Long enough for staff and guest to go through disputed purchases."""
 _ONLY_ON: Final = {
-    Operation.VOID: _("On the wristband that paid, and on no other."),
-    Operation.REISSUE: _("On the wristband that shows too little, and on no other."),
+    Operation.VOID: _("Tap the wristband that paid."),
+    Operation.REISSUE: _("Tap the same wristband again to update its balance."),
 }
 
 
@@ -60,7 +60,7 @@ def transient_panel(
         case Balance(card=card, account=account):
             table, staff = balance_text.table(account, currency), balance_text.sentence(card, account, currency)
             amount = currency.format(screen.balance_minor)
-            panel = Panel(Light.PLAIN, _("BALANCE"), amount, _("This is on your wristband."), staff, table=table)
+            panel = Panel(Light.PLAIN, _("BALANCE"), amount, _("This is your balance."), staff, table=table)
             return panel, BALANCE_S if table else NOTICE_S
         case Amber(notice=TapNotice.TAKE_AWAY, operation=Operation() as operation) if not abilities.can_tap(operation):
             return None
@@ -71,7 +71,7 @@ def transient_panel(
 
 
 def rejection_panel(text: str) -> tuple[Panel, float]:
-    return Panel(Light.PLAIN, _("PLEASE NOTE"), staff=text, is_rejection=True), NOTICE_S
+    return Panel(Light.PLAIN, _("NOTICE"), staff=text, is_rejection=True), NOTICE_S
 
 
 def sound_for(screen: Screen) -> Sound | None:
@@ -111,7 +111,7 @@ def steady_panel(
     An `obstacle` is a reason to take no orders. A `backlog` is not: it only changes the wording of the idle panel.
     """
     if currency is NO_CURRENCY and obstacle is None:
-        staff = _("This device has no venue document yet, so nothing can be charged: connect it to another device.")
+        staff = _("Connect this reader to another device: it has no venue configuration yet.")
         return Panel(Light.AMBER, _("NOT READY"), "", _("This bar opens soon."), staff)
     if state.partial is not None and state.partial.order.is_settled:
         return payment_panels.unseen_sale_panel(state.partial.order, currency)
@@ -126,13 +126,13 @@ def steady_panel(
             return _armed(phase, currency, abilities)
         case Unfinished(intent=intent):
             amount, choices = _amount(intent.amount_minor, currency), (Choice.CANCEL,)
-            attendee = _("Please hold the same wristband to the reader again. You pay once.")
-            staff = _("Not finished: hold the SAME wristband again, or cancel. It is charged once at most.")
-            return Panel(Light.AMBER, _("HOLD AGAIN"), amount, attendee, staff, choices)
+            attendee = _("Please tap the same wristband again. You will not be charged twice.")
+            staff = _("Tap the SAME wristband again, or cancel. It will not be charged twice.")
+            return Panel(Light.AMBER, _("TAP AGAIN"), amount, attendee, staff, choices)
         case ConfirmingServed(intent=intent):
             return _confirm_served(intent, currency)
         case _:
-            attendee = _("One moment: leave the wristband on the reader.")
+            attendee = _("Keep your wristband on the reader.")
             return Panel(Light.PLAIN, _("HOLD STILL"), "", attendee)
 
 
@@ -157,7 +157,7 @@ def _idle(
     if obstacle is not None:
         return Panel(Light.AMBER, _("CLOSED"), "", _("Please order at another bar."), obstacle)
     choices = new_orders if state.last_sale is None else (*new_orders, Choice.VOID, Choice.RECEIPT)
-    attendee = _("Hold your wristband to the reader to see what is on it.") if abilities.has_antenna else ""
+    attendee = _("Tap your wristband to see your balance.") if abilities.has_antenna else ""
     if backlog is None:
         title, staff = _("READY"), ""
     elif backlog.is_stalled:
@@ -170,23 +170,23 @@ def _idle(
 def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     basket, pays_guest = phase.basket, phase.basket.operation in PAYS_GUEST
     title = operation_info(basket.operation, is_refund=basket.is_refund).waiting_title
-    attendee = _("Hold your wristband to the reader.")
+    attendee = _("Tap your wristband.")
     by_tap = basket.refund_method is None and abilities.can_tap(basket.operation)
     previous = previous_order_text(phase.previous, currency, is_replaced=True)
     if not by_tap and pays_guest:
         items = "" if basket.is_refund else products_of(basket)
         how = payment_panels.give_back_text(basket, currency, abilities)
-        attendee, staff = _("You get this much back."), sentences(how, items, previous)
+        attendee, staff = _("You will get this amount back."), sentences(how, items, previous)
     elif not by_tap and basket.is_refund:
-        attendee, staff = _("Please pay this much back."), _("Take it from the guest.")
+        attendee, staff = _("Please pay this amount back."), _("Collect this amount from the guest.")
     elif not by_tap:
         why = prompts.cannot_charge(basket.operation, abilities)
         attendee, staff = _("Please pay."), sentences(why, products_of(basket), previous)
     elif basket.card and basket.is_refund and not pays_guest:
-        staff = _("From the guest's own wristband.")
+        staff = _("Tap the guest's own wristband.")
     elif basket.card:
-        title = _("TO CORRECT") if basket.operation is Operation.REISSUE else title
-        staff = _ONLY_ON.get(basket.operation, _("On the wristband that was held before, and on no other."))
+        title = _("SYNC BALANCE") if basket.operation is Operation.REISSUE else title
+        staff = _ONLY_ON.get(basket.operation, _("Tap the same wristband as before."))
     else:
         staff = sentences(basket.note or products_of(basket), previous)
     staff = sentences(staff, prompts.uncovered_rest(basket, currency, abilities))
@@ -199,8 +199,8 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
 def _confirm_served(intent: Intent, currency: Currency) -> Panel:
     order, amount = order_text(intent, currency), currency.format(intent.amount_minor)
     about_cash = operation_variant(TapNotice.ASK_SERVED, intent.operation, order)
-    about_goods = _("the {order} was charged, the wristband used since. Were the goods handed out?").format(order=order)
-    title, staff = _("CASH?") if about_cash else _("SERVED?"), capitalise(about_cash or about_goods)
+    about_goods = _("the {order} was charged earlier. Was the guest served?").format(order=order)
+    title, staff = _("CASH HANDED OVER?") if about_cash else _("SERVED?"), capitalise(about_cash or about_goods)
     return Panel(Light.AMBER, title, amount, _("One moment, please."), staff, (Choice.SERVED, Choice.NOT_SERVED))
 
 
@@ -208,10 +208,10 @@ def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str,
     order, amount = order_text(intent, currency), _amount(intent.amount_minor, currency)
     if variant := operation_variant(TapNotice.PAID_BEFORE_RESTART, intent.operation, order, is_refund=intent.is_refund):
         staff = sentences(capitalise(variant), payment_text.cash_text(intent.cash_minor, currency))
-        return Panel(Light.AMBER, _("DONE BEFORE"), amount, _("This is done."), staff, choices)
-    text = _("The {order} was paid before the restart: serve it, then {confirm}. It is not charged again.")
+        return Panel(Light.AMBER, _("ALREADY DONE"), amount, _("Already completed."), staff, choices)
+    text = _("Serve the order, then {confirm}. The {order} was paid before the restart.")
     staff = capitalise(text.format(order=order, confirm=CONFIRM_SERVED))
-    return Panel(Light.AMBER, _("PAID: SERVE"), amount, _("This is paid."), staff, choices)
+    return Panel(Light.AMBER, _("PAID: SERVE"), amount, _("Already paid."), staff, choices)
 
 
 def _green(screen: Green, currency: Currency) -> Panel:
@@ -219,12 +219,12 @@ def _green(screen: Green, currency: Currency) -> Panel:
     operation = operation_info(intent.operation, is_refund=intent.is_refund)
     title, staff, amount = operation.done_title, operation.instruction, intent.amount_minor
     if screen.already_paid and is_served(intent):
-        title = _("PAID BEFORE")
-        staff = _("Paid before the interruption, not charged again. Serve it if that was not done.")
+        title = _("ALREADY PAID")
+        staff = _("Serve it if you have not already. It was not charged twice.")
     elif screen.already_paid:
-        title, staff = _("DONE BEFORE"), _("Done before the interruption, and not done again.")
+        title, staff = _("ALREADY DONE"), _("The earlier tap went through, and was not repeated.")
         if intent.operation is Operation.PAYOUT:
-            staff = sentences(staff, _("Hand the cash out if that was not done."))
+            staff = sentences(staff, _("Hand over the cash if you have not already."))
     elif intent.is_paid_by_card:
         staff = _("Paid by card: take no cash.")
     elif (items := products_of(intent)) and (is_served(intent) or payment_text.has_goods(intent.order)):
@@ -235,7 +235,7 @@ def _green(screen: Green, currency: Currency) -> Panel:
         staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
     if intent.operation in SHOWS_NUMBER:
         staff = sentences(staff, _("Wristband {number}").format(number=wristband_number(intent.card)))
-    attendee = _("{amount} on your wristband.").format(amount=currency.format(screen.balance_minor))
+    attendee = _("Your balance: {amount}").format(amount=currency.format(screen.balance_minor))
     return Panel(Light.GREEN, title, _amount(amount, currency), attendee, staff)
 
 
@@ -248,7 +248,7 @@ def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
     if is_barred and basket and basket.order and not basket.is_paid_by_card:
         attendee = _("Your wristband was not changed. One moment, please.")
     balance = currency.format(screen.available_minor)
-    offer = (_("Take the {balance}, the rest another way").format(balance=balance), f"part {balance}")
+    offer = (_("Charge {balance} and split").format(balance=balance), f"part {balance}")
     return Panel(Light.RED, title, amount, attendee, staff, offers=(offer,) if screen.available_minor else ())
 
 
@@ -257,9 +257,9 @@ def _amber(screen: Amber, currency: Currency, abilities: Abilities) -> Panel:
     amount = "" if screen.operation is None else _amount(payment_text.notice_amount_minor(screen), currency)
     attendee = style.attendee
     if screen.notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
-        attendee = _("If your wristband shows less than before, please ask at the till.")
+        attendee = _("If your balance has gone down, please ask at a till.")
     elif screen.notice is TapNotice.CANCELLED and screen.is_paid_by_card:
-        attendee = _("You get this much back.")
+        attendee = _("You will get this amount back.")
     return Panel(style.light, style.title, amount, attendee, capitalise(notice_text(screen, currency, abilities)))
 
 

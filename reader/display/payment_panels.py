@@ -87,11 +87,11 @@ def settled_panel(screen: OrderSettled, currency: Currency) -> Panel:
     order, payments = screen.order, payments_text(screen.order.payments, currency)
     serve = _("Serve {items}.").format(items=order.summary) if order.summary else _("Serve.")
     if order.total_minor < 0:
-        title, attendee = _("GIVEN BACK"), payments
+        title, attendee = _("REFUNDED"), payments
         staff = sentences(_give_back_text(order, currency), serve if has_goods(order) else "")
     elif order.about:
-        title, attendee = _("PAID BACK") if payments else _("DONE"), payments
-        staff = "" if screen.change_minor else _("Hand nothing out.")
+        title, attendee = _("REPAID") if payments else _("DONE"), payments
+        staff = "" if screen.change_minor else _("Nothing to hand over.")
     else:
         title, attendee, staff = _("PAID"), payments if len(order.payments) > 1 else _("Thank you."), serve
     if order.total_minor > 0 and screen.change_minor:
@@ -105,7 +105,7 @@ def _give_back_text(order: CheckoutOrder, currency: Currency) -> str:
     """Ask staff to hand over the last payment if it is cash. Everything else has been given back already."""
     is_cash = order.payments[-1].kind is PaymentMethod.CASH
     done, to_do = (order.payments[:-1], order.payments[-1:]) if is_cash else (order.payments, ())
-    texts = ((_("Give back {payments}."), to_do), (_("{payments} given back."), done))
+    texts = ((_("Refund {payments}."), to_do), (_("Refunded: {payments}."), done))
     return sentences(*(text.format(payments=payments_text(paid, currency)) for text, paid in texts if paid))
 
 
@@ -113,25 +113,25 @@ def unseen_sale_panel(order: CheckoutOrder, currency: Currency) -> Panel:
     """Return the panel for a sale or refund that completed just before a restart, without being displayed."""
     total, choices = currency.format(abs(order.total_minor + order.rounding_minor)), (Choice.SERVED,)
     if order.total_minor < 0:
-        staff = sentences(_("Given back before the restart."), hand_over_text(order, currency))
-        return Panel(Light.AMBER, _("GIVEN BACK"), total, _("You get this much back."), staff, choices)
-    paid = _("Paid before the restart: do not take the money again.")
+        staff = sentences(_("Refunded before the restart."), hand_over_text(order, currency))
+        return Panel(Light.AMBER, _("REFUNDED"), total, _("You will get this amount back."), staff, choices)
+    paid = _("Paid before the restart: do not charge again.")
     if payments := payments_text(order.payments, currency):
-        paid = _("Paid before the restart, {payments}: do not take the money again.").format(payments=payments)
+        paid = _("Paid before the restart ({payments}): do not charge again.").format(payments=payments)
     if order.about:
-        staff = sentences(paid if payments else "", _("Hand nothing out."))
-        return Panel(Light.AMBER, _("DONE BEFORE"), total, _("This is done."), staff, choices)
-    serve = _("Serve {items}, unless that was done.") if order.summary else _("Serve it, unless that was done.")
+        staff = sentences(paid if payments else "", _("Nothing to hand over."))
+        return Panel(Light.AMBER, _("ALREADY DONE"), total, _("Already completed."), staff, choices)
+    serve = _("Serve {items} if you have not already.") if order.summary else _("Serve it if you have not already.")
     staff = sentences(paid, serve.format(items=order.summary))
-    return Panel(Light.AMBER, _("PAID: SERVE"), total, _("This is paid."), staff, choices)
+    return Panel(Light.AMBER, _("PAID: SERVE"), total, _("Already paid."), staff, choices)
 
 
 def _unpaid(basket: Basket, currency: Currency, abilities: Abilities) -> Panel:
     if basket.operation in PAYS_GUEST:
         title = OPERATIONS[basket.operation].waiting_title
-        staff = sentences(_("It has not been given back yet."), give_back_text(basket, currency, abilities))
+        staff = sentences(_("Not refunded yet."), give_back_text(basket, currency, abilities))
         return Panel(Light.PLAIN, title, "", _("One moment, please."), staff)
-    staff = _("Have it paid in another way.")
+    staff = _("Take another payment.")
     if basket.operation in TOP_UPS:
         staff = _("Try the card again, or take cash and {choose}.").format(choose=ARM_AGAIN)
     return Panel(Light.PLAIN, _("NOT PAID"), attendee=NOT_CHARGED, staff=staff)
@@ -140,7 +140,7 @@ def _unpaid(basket: Basket, currency: Currency, abilities: Abilities) -> Panel:
 def _paid_top_up(basket: Basket, *, is_armed: bool) -> Panel:
     title, staff = OPERATIONS[basket.operation].waiting_title, _("Paid by card: take no cash.")
     if is_armed:
-        attendee = _("Hold your wristband to the reader.")
+        attendee = _("Tap your wristband.")
         return Panel(Light.PLAIN, title, attendee=attendee, staff=staff)
     staff = _("Paid by card, but not on a wristband yet: {choose}, or cancel and refund the card.")
     return Panel(Light.AMBER, title, attendee=_("One moment, please."), staff=staff.format(choose=ARM_AGAIN))
@@ -150,25 +150,25 @@ def _partially_paid(basket: Basket, order: CheckoutOrder, currency: Currency, ab
     payments = payments_text(order.payments, currency)
     progress = (abs(order.total_minor - order.remaining_minor), abs(order.total_minor))
     if order.total_minor < 0:
-        staff = give_back_text(basket, currency, abilities) or _("{payments} given back.").format(payments=payments)
-        return Panel(Light.PLAIN, _("STILL TO GIVE"), "", _("One moment, please."), staff, progress=progress)
-    attendee = _("Another wristband, or another way to pay.") if abilities.can_tap(Operation.SALE) else _("Please pay.")
-    staff = _("{payments} paid.").format(payments=payments)
+        staff = give_back_text(basket, currency, abilities) or _("Refunded: {payments}.").format(payments=payments)
+        return Panel(Light.PLAIN, _("STILL TO REFUND"), "", _("One moment, please."), staff, progress=progress)
+    attendee = _("Tap another wristband, or pay another way.") if abilities.can_tap(Operation.SALE) else _("Please pay.")
+    staff = _("Paid so far: {payments}.").format(payments=payments)
     if is_limited_to_goods(order):
-        attendee = staff = _("A voucher pays for goods only.")
+        attendee = staff = _("Vouchers cover goods only.")
     return Panel(Light.PLAIN, _("STILL TO PAY"), "", attendee, staff, progress=progress)
 
 
 def _terminal_panel(phase: AwaitingTerminal | ConfirmingCharge, amount: str) -> Panel:
     pays_guest = phase.basket.operation in PAYS_GUEST
     if isinstance(phase, AwaitingTerminal):
-        title, staff = _("REFUND TO CARD") if pays_guest else _("BY CARD"), _("To stop it, cancel on the terminal.")
+        title, staff = _("REFUND TO CARD") if pays_guest else _("BY CARD"), _("To stop the payment, cancel it on the terminal.")
         return Panel(Light.PLAIN, title, amount, _("Please use the card terminal."), staff, (Choice.CANCEL,))
     if pays_guest:
         title = _("CARD REFUNDED?")
-        question = _("Look at the card terminal: does it say that this was refunded? It is not asked again.")
+        question = _("Check the card terminal. Was the refund approved?")
     else:
         title = _("CARD CHARGED?")
-        question = _("Look at the card terminal: does it say that this was paid? It is not asked again.")
+        question = _("Check the card terminal. Was the payment approved?")
     asking = sentences(question, "" if phase.tap_confirms_since_us is None else TAP_CONFIRMS)
     return Panel(Light.AMBER, title, amount, _("One moment, please."), asking, (Choice.CHARGED, Choice.NOT_CHARGED))

@@ -34,8 +34,8 @@ _ASK_FOR_PAYMENT: Final = frozenset(
     {TapNotice.STILL_TO_PAY, TapNotice.FINISH_FIRST, TapNotice.CARD_NOT_CHARGED, TapNotice.TOO_MANY_PARTS}
 )
 _REPAID_BEFORE_RESTART: Final = _(
-    "{amount} was PAID BACK by the guest before the restart{payments}: do not take the money again. Hand nothing out, "
-    "and type 'served'."
+    "{amount} was REPAID by the guest before the restart{payments}. Do not charge again. There is nothing to hand over: "
+    "type 'served'."
 )
 
 
@@ -58,13 +58,13 @@ def notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     text = _template(screen).format(
         amount=amount,
         # Translators: these two verbs fill {pay} in "{amount} still to {pay}".
-        pay=_("give back") if screen.operation in PAYS_GUEST else join(", ", (_("pay"), payments)),
+        pay=_("refund") if screen.operation in PAYS_GUEST else join(", ", (_("pay"), payments)),
         payments=payments and join("", (", ", payments)),
         reason=screen.note and join("", (": ", screen.note)),
         instruction=_next_step(screen, currency, abilities),
     )
     if notice is TapNotice.STILL_TO_PAY and screen.operation not in PAYS_GUEST:
-        text = sentences(text, _("'cancel' gives back what was paid."))
+        text = sentences(text, _("'cancel' refunds what was paid."))
     if notice is TapNotice.CARD_NOT_CHARGED and screen.operation is Operation.SALE:
         needs_float = not (abilities.has_open_drawer or abilities.can_tap(Operation.SALE))
         text = sentences(text, prompts.OPEN_DRAWER if needs_float else "")
@@ -81,7 +81,7 @@ def _template(screen: Amber) -> Message:
         case TapNotice.SOLD_BEFORE_RESTART if screen.is_refund and screen.operation is Operation.SALE:
             return _REPAID_BEFORE_RESTART
         case TapNotice.CARD_NOT_CHARGED if not can_cancel(screen.order, is_armed=False):
-            return _("{amount} was not refunded to the card{reason}. Try again.")
+            return _("Try again. {amount} was not refunded to the card{reason}.")
         case _:
             return notice_style(screen.notice, screen.operation).staff
 
@@ -110,9 +110,9 @@ def cash_text(cash_minor: int | None, currency: Currency) -> str:
 def hand_over_text(order: CheckoutOrder, currency: Currency) -> str:
     """Tell staff what to hand over for a settled refund whose last payment was not displayed."""
     cash_minor = OrderSettled(order).change_minor
-    hand_out = _("Hand out {amount} in cash, unless that was done.").format(amount=currency.format(cash_minor))
-    serve = _("Serve {items}, unless that was done.").format(items=order.summary)
-    return sentences(hand_out if cash_minor else _("Do not give it back again."), serve if has_goods(order) else "")
+    hand_out = _("Hand over {amount} in cash if you have not already.").format(amount=currency.format(cash_minor))
+    serve = _("Serve {items} if you have not already.").format(items=order.summary)
+    return sentences(hand_out if cash_minor else _("Do not refund it again."), serve if has_goods(order) else "")
 
 
 def refund_prompt(order: CheckoutOrder, currency: Currency, abilities: Abilities) -> str:
@@ -137,7 +137,7 @@ def hand_back_text(order: CheckoutOrder | None, currency: Currency) -> str:
     money = [payment for payment, handler in paid if not (handler.uses_antenna or handler.is_token)]
     tokens = dict.fromkeys(handler.return_token_text for _payment, handler in paid)
     return sentences(
-        _("Give back {payments}.").format(payments=payments_text(money, currency)) if money else "", *tokens
+        _("Refund {payments}.").format(payments=payments_text(money, currency)) if money else "", *tokens
     )
 
 
@@ -150,10 +150,10 @@ def settled_line(screen: OrderSettled, currency: Currency) -> str:
         HANDLERS[order.payments[0].kind].manner if len(order.payments) == 1 else payments_text(order.payments, currency)
     )
     if order.total_minor < 0:
-        return f"GREEN  {items}: {total} given back{':' if len(order.payments) > 1 else ''} {paid}"
+        return f"GREEN  {items}: {total} refunded{':' if len(order.payments) > 1 else ''} {paid}"
     change = f"; change {currency.format(screen.change_minor)}" if screen.change_minor else ""
     if order.about:
-        outcome = f"{total} paid back by the guest, {paid}{change}" if paid else "taken back, nothing to give back"
+        outcome = f"{total} repaid by the guest, {paid}{change}" if paid else "voided, nothing to refund"
         return f"GREEN  {items}: {outcome}"
     return f"GREEN  {items} for {total}{', ' if paid else ''}{paid}{change}"
 

@@ -21,23 +21,23 @@ from reader.payments.abilities import Abilities
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, offered_payments
 
 OPEN_DRAWER: Final = with_console_text(
-    _("The drawer is not open yet."), "The drawer is not open: first count it and type the amount, like 'float 100'."
+    _("The drawer is not open yet."), "Open the drawer first: enter the float, like 'float 100'."
 )
-NOT_ONTO_WRISTBAND: Final = _("This cannot go onto a wristband here: give it back in cash.")
+NOT_ONTO_WRISTBAND: Final = _("Refund in cash: this bar cannot credit wristbands.")
 _CASH: Final = HANDLERS[PaymentMethod.CASH].command
 
 
 def armed_prompt(order: str, operation: Operation, abilities: Abilities) -> str:
     """Return the instruction for an order that no wristband can settle here. `order` names it."""
     if operation not in PAYS_GUEST:
-        text = _("{order}: take the payment, and {choose}, or cancel.")
+        text = _("{order}: take the payment and {choose}, or cancel.")
     elif abilities.has_antenna:
         text = _(
-            "{order}: it cannot go onto a wristband here. Give it to the guest, and {choose}; or cancel, and send the "
-            "guest to the till."
+            "{order}: refund the guest and {choose}, or cancel and send the guest to a till. This bar cannot credit "
+            "wristbands."
         )
     else:
-        text = _("{order}: give it to the guest, and {choose}, or cancel.")
+        text = _("{order}: refund the guest and {choose}, or cancel.")
     choose, drawer = _other_ways(operation, abilities)
     return sentences(text.format(order=order, choose=choose), cannot_charge(operation, abilities), drawer)
 
@@ -47,14 +47,14 @@ def rest_prompt(operation: Operation, abilities: Abilities) -> str:
     choose, drawer = _other_ways(operation, abilities)
     if abilities.can_tap(operation):
         if drawer and operation not in PAYS_GUEST:
-            return _("Hold a wristband to the reader.")
-        text = _("Hold a wristband to the reader, or {choose}.")
+            return _("Tap a wristband.")
+        text = _("Tap a wristband, or {choose}.")
     elif operation not in PAYS_GUEST:
-        text = _("Take the payment, and {choose}.")
+        text = _("Take the payment and {choose}.")
     elif abilities.has_antenna:
-        text = _("It cannot go onto a wristband here. Give it to the guest, and {choose}.")
+        text = _("Refund the guest and {choose}. This bar cannot credit wristbands.")
     else:
-        text = _("Give it to the guest, and {choose}.")
+        text = _("Refund the guest and {choose}.")
     return sentences(text.format(choose=choose), drawer)
 
 
@@ -66,7 +66,7 @@ def method_prompt(instruction: str, method: PaymentMethod, amount: str, abilitie
         return instruction
     if handler.opens_drawer:
         return sentences(instruction, OPEN_DRAWER)
-    text = _("{payment} cannot go back now.").format(payment=handler.amount_text.format(amount=amount))
+    text = _("{payment} cannot be refunded now.").format(payment=handler.amount_text.format(amount=amount))
     return sentences(text, capitalise(with_full_stop(obstacle)))
 
 
@@ -78,7 +78,7 @@ def uncovered_rest(basket: Basket, currency: Currency, abilities: Abilities) -> 
     rest_minor = sum(due.amount_minor for due in order.refunds_due) - order.remaining_minor
     if rest_minor <= 0 or not abilities.has_antenna:
         return ""
-    text = _("The other {amount} cannot go onto a wristband here: give it back in cash afterwards.")
+    text = _("Afterwards, refund the other {amount} in cash: this bar cannot credit wristbands.")
     return text.format(amount=currency.format(rest_minor))
 
 
@@ -86,7 +86,7 @@ def cannot_charge(operation: Operation, abilities: Abilities) -> str:
     """Explain why a register that has an antenna does not ask for a wristband to pay. Empty if it does."""
     if operation is not Operation.SALE or not abilities.has_antenna or abilities.can_tap(operation):
         return ""
-    return _("No wristband can pay here: {reason}.").format(reason=abilities.tap_obstacle(operation))
+    return _("Wristbands cannot pay here: {reason}.").format(reason=abilities.tap_obstacle(operation))
 
 
 def drawer_hint(operation: Operation | None, abilities: Abilities) -> str:

@@ -24,7 +24,7 @@ from reader.orders.pricing import PricedOrder
 from reader.orders.saved_order import SavedOrder
 
 INTENT_VERSION: Final = 1
-_UNREADABLE: Final = "an unfinished tap in this device's store cannot be read: stop selling on it"
+_UNREADABLE: Final = "an unfinished tap in this device's store cannot be read: stop using this device"
 
 
 class BadIntent(StorageError):

@@ -81,7 +81,7 @@ def split_items(typed: str, names: NameIndex) -> list[Item]:
     text = fold(typed)
     pieces = [piece.span() for piece in _PIECE.finditer(text)]
     if len(pieces) > _PIECES_MAX:
-        raise LocalError(_("that is too much for one order: ring it up in two"))
+        raise LocalError(_("this order is too large: split it into two"))
     best = {len(pieces): _Split()}
     for first in reversed(range(len(pieces))):
         splits = [
@@ -94,7 +94,7 @@ def split_items(typed: str, names: NameIndex) -> list[Item]:
             best[first] = cheapest._replace(is_tied=True) if others and others[0].cost == cheapest.cost else cheapest
     split = best.get(0, _Split((text,)))
     if split.is_tied:
-        message = _("{text} can be divided into products in more than one way: type a quantity before each product")
+        message = _("{text} is ambiguous: type a quantity before each product")
         raise LocalError(message.format(text=repr(text)))
     return [_complete_item(item, names) or _partial_item(item, names) for item in split.texts]
 

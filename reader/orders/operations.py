@@ -43,33 +43,33 @@ OPERATIONS: Final = {
     Operation.ISSUE: OperationInfo(
         "issue", _("issue of {amount}"), Handover.CASH, _("NEW WRISTBAND"), _("READY TO USE")
     ),
-    Operation.TOP_UP: OperationInfo("top-up", _("top-up of {amount}"), Handover.CASH, _("TO TOP UP"), _("TOPPED UP")),
+    Operation.TOP_UP: OperationInfo("top-up", _("top-up of {amount}"), Handover.CASH, _("TOP-UP"), _("TOPPED UP")),
     Operation.SALE: OperationInfo("sale", _("sale of {amount}"), Handover.GOODS, _("TO PAY"), _("PAID"), _("Serve.")),
     Operation.VOID: OperationInfo(
         "void",
         _("void of {amount}"),
         Handover.NOTHING,
-        _("TO GIVE BACK"),
-        _("GIVEN BACK"),
-        _("Taken back: hand nothing out."),
+        _("REFUND"),
+        _("REFUNDED"),
+        _("Refunded to the wristband."),
     ),
     Operation.REFUND: OperationInfo(
-        "refund", _("refund of {amount}"), Handover.NOTHING, _("TO GIVE BACK"), _("GIVEN BACK")
+        "refund", _("refund of {amount}"), Handover.NOTHING, _("REFUND"), _("REFUNDED")
     ),
     Operation.PAYOUT: OperationInfo(
         "payout",
         _("payout of {amount}"),
         Handover.CASH,
-        _("TO PAY OUT"),
+        _("PAYOUT"),
         _("PAID OUT"),
-        _("Hand this much out in cash."),
+        _("Hand over this amount in cash."),
     ),
     Operation.REISSUE: OperationInfo(
-        "reissue", _("reissue of {amount}"), Handover.NOTHING, _("TO MOVE HERE"), _("READY TO USE")
+        "reissue", _("balance transfer of {amount}"), Handover.NOTHING, _("BALANCE TRANSFER"), _("READY TO USE")
     ),
 }
 REPAYMENT: Final = OperationInfo(
-    "sale", _("repayment of {amount}"), Handover.NOTHING, _("TO PAY BACK"), _("PAID BACK"), _("Hand nothing out.")
+    "sale", _("repayment of {amount}"), Handover.NOTHING, _("REPAYMENT"), _("REPAID"), _("Nothing to hand over.")
 )
 """A debit within a refund: the guest pays back a deposit that was returned."""
 

@@ -154,7 +154,7 @@ def _at_price(product: Product, amount_minor: int, name: str) -> Product:
 def _price(selection: Selection, minute: int | None, *, is_fiscal: bool) -> PricedOrder:
     catalogue, ordered, returns, amounts = selection.catalogue, selection.ordered, selection.returns, selection.amounts
     if not (ordered or returns or amounts):
-        raise LocalError(_("say what is ordered, like: order 2 beer, fries"))
+        raise LocalError(_("enter the items, like: order 2 beer, fries"))
     deposits = {product.number for product in catalogue.deposits}
     cups = Counter({number: quantity for number, quantity in ordered.items() if number in deposits})
     for product in catalogue.products:
@@ -168,9 +168,9 @@ def _price(selection: Selection, minute: int | None, *, is_fiscal: bool) -> Pric
         priced = _with_amounts(priced, selection, is_fiscal=is_fiscal)
     largest = max((*ordered.values(), *returns.values(), *amounts.values()))
     if len(items) + len(issued) + len(returned) + len(amounts) >= SALE_LINES_MAX or largest > QUANTITY_MAX:
-        raise LocalError(_("that is too much for one order: ring it up in two"))
+        raise LocalError(_("this order is too large: split it into two"))
     if priced.largest_minor > AMOUNT_MINOR_MAX:
-        raise LocalError(_("that is too much money for one order: ring it up in two"))
+        raise LocalError(_("the total is too high for one order: split it into two"))
     return priced
 
 
@@ -179,7 +179,7 @@ def _with_amounts(order: PricedOrder, selection: Selection, *, is_fiscal: bool) 
     if product is None and not (selection.ordered or selection.returns or selection.tip_minor):
         order = replace(order, catalogue=b"")  # As for `sale`: the fiscal agent takes the VAT from any suitable list.
     elif product is None and is_fiscal:
-        text = _("the price list has no product {name} to give an amount its VAT: ring the amount up by itself")
+        text = _("enter the amount as a separate sale: the price list has no product {name} to set its VAT rate")
         raise LocalError(text.format(name=repr(OPEN_PRODUCT)))
     amounts = (
         (_at_price(product or _NO_PRODUCT, amount.minor, amount.label), quantity)

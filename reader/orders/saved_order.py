@@ -46,4 +46,4 @@ def _decode(data: bytes) -> SavedOrder:
         ):
             return SavedOrder(order, at_terminal, bool(aborted))
         case _:
-            raise StorageError("a partially paid order in this device's store cannot be read: stop selling on it")
+            raise StorageError("a partially paid order in this device's store cannot be read: stop using this device")

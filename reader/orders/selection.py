@@ -40,7 +40,7 @@ class Selection:
             return
         product = self._find_product(item)
         if item.is_return and product not in self.catalogue.deposits:
-            text = _("{name} has no deposit: what was sold is taken back with 'void' or 'back'")
+            text = _("{name} has no deposit: to refund a sale, use 'void' or 'back'")
             raise LocalError(text.format(name=product.name))
         (self.returns if item.is_return else self.ordered)[product.number] += item.quantity or 1
 
@@ -69,20 +69,20 @@ class Selection:
         try:
             return None if self._currency is None else amount_of(item, TIP, self.names, self._currency)
         except BadAmount as error:
-            raise LocalError(_("the tip is not clear: {reason}").format(reason=message_of(error))) from error
+            raise LocalError(_("invalid tip: {reason}").format(reason=message_of(error))) from error
 
     def _find_product(self, item: Item) -> Product:
         if not self.catalogue.products:
-            raise LocalError(_("there is no price list here: type sale and an amount"))
+            raise LocalError(_("there is no price list here: enter an amount, like 'sale 6.50'"))
         if item.product_number is not None and not item.is_whole_name:
             if (product := self.catalogue.product(item.product_number)) is None:
-                raise LocalError(_("{text} is not sold any more: look at the price list again").format(text=item.text))
+                raise LocalError(_("{text} is no longer on the price list").format(text=item.text))
             return product
         found = [self.catalogue.products[position] for position in self.names.find(item.text)]
         if not found:
             raise LocalError(_("{text} is not on the price list").format(text=repr(item.text)))
         if len(found) > 1:
             names = ", ".join(product.name for product in found[:_CANDIDATES_SHOWN])
-            text = _("{text} may be {names}: type a little more of the name")
+            text = _("{text} matches {names}: type more of the name")
             raise LocalError(text.format(text=repr(item.text), names=names))
         return found[0]

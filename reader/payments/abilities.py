@@ -35,7 +35,7 @@ class Abilities:
         if not self.roles:
             return _("this device is revoked")
         if REQUIRED_ROLE[operation] is Role.TILL:
-            return _("this device is not enrolled as a till: send the guest to the till")
+            return _("send the guest to a till: this device is not enrolled as one")
         return _("this device is not enrolled as a reader")
 
 

@@ -20,20 +20,20 @@ class BankCardHandler(handler.PaymentHandler):
         "only_card",
         _("BY CARD"),
         _("It was paid by card."),
-        _("{amount} was paid by card, and goes back on the card: {choose}."),
+        _("Refund {amount} to the card that paid: {choose}."),
         type_or_touch("type 'card'", label),
     )
-    refund_instruction = _("On the card that paid it.")
+    refund_instruction = _("Refund to the card that paid.")
     repayment_notice = handler.PaymentNotice(
         "only_card",
         _("BY CARD"),
-        _("Please pay this much back."),
+        _("Please pay this amount back."),
         _("The guest must pay {amount} back: {choose} to charge the guest's card."),
         type_or_touch("type 'card'", label),
     )
 
     def obstacle(self, abilities: Abilities) -> str:
-        text = _("no card terminal is set up here: card_terminal in device.toml, or --card-terminal")
+        text = _("no card terminal is set up here: set card_terminal in device.toml, or use --card-terminal")
         return "" if abilities.has_card_terminal else text
 
     def pay(

@@ -18,7 +18,7 @@ from reader.payments.abilities import Abilities
 
 BELOW_SMALLEST_COIN: Final = handler.PaymentNotice(
     "below_smallest_coin",
-    _("TYPE IT AGAIN"),
+    _("TRY AGAIN"),
     _("One moment, please."),
     _("That is less than the smallest coin. {amount} still to pay."),
 )
@@ -35,21 +35,21 @@ class CashHandler(handler.PaymentHandler):
         "only_cash",
         _("IN CASH"),
         _("It was paid in cash."),
-        _("{amount} was paid in cash, and goes back in cash: take it from the drawer and {choose}."),
+        _("Refund {amount} in cash, as it was paid, and {choose}."),
         type_or_touch("type 'cash'", label),
     )
-    refund_instruction = _("In cash, as it was paid.")
+    refund_instruction = _("Refund in cash, as it was paid.")
     repayment_notice = handler.PaymentNotice(
         "only_cash",
         _("IN CASH"),
-        _("Please pay this much back."),
-        _("The guest must pay {amount} back: take it from the guest and {choose}."),
+        _("Please pay this amount back."),
+        _("The guest must pay {amount} back: collect it and {choose}."),
         type_or_touch("type 'cash'", label),
     )
     opens_drawer = True
 
     def obstacle(self, abilities: Abilities) -> str:
-        text = _("the drawer is not open, so no cash is taken: count what is in it and type it, like 'float 100'")
+        text = _("open the drawer before you take cash: enter the float, like 'float 100'")
         return "" if abilities.has_open_drawer else text
 
     def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:

@@ -11,7 +11,7 @@ from reader.payments.handler import PaymentHandler
 class GiftHandler(PaymentHandler):
     method = PaymentMethod.GIVEN
     command = ""
-    label = _("Given free")
+    label = _("Complimentary")
     manner = "as a gift"
     amount_text = _("{amount} as a gift")
     refund_notice = CashHandler.refund_notice

@@ -23,12 +23,12 @@ from reader.payments import handler
 from reader.wristbands.authorisation import TapRefusal
 
 ARM_AGAIN: Final = type_or_touch("type 'wristband'", _("Wristband"))
-TAP_CONFIRMS: Final = _("Holding the wristband to the reader also confirms that the card was charged.")
+TAP_CONFIRMS: Final = _("Tapping the wristband also confirms that the card was charged.")
 NOT_POSSIBLE: Final = handler.PaymentNotice(
     "top_up_not_possible",
     _("NOT CHARGED"),
     _("Your card was not charged."),
-    _("This device may not put {amount} on a wristband, so the card was not charged. Cancel the top-up."),
+    _("Cancel the top-up: this device is not allowed to top up {amount}. The card was not charged."),
     is_decline=True,
 )
 

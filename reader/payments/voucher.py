@@ -26,68 +26,67 @@ from reader.payments.abilities import Abilities
 _CHOOSE: Final = type_or_touch("type 'voucher'", _("Voucher"))
 WRONG_LENGTH: Final = handler.PaymentNotice(
     "voucher_digits",
-    _("TYPE IT AGAIN"),
+    _("TRY AGAIN"),
     _("One moment, please."),
-    _("A voucher has 20 digits, and {note} were typed: type them again. {amount} still to pay."),
+    _("Enter the number again: it must have 20 digits, not {note}. {amount} still to pay."),
 )
 NO_KEY: Final = handler.PaymentNotice(
     "voucher_unchecked",
     _("NO VOUCHERS"),
-    _("This bar takes no vouchers yet."),
-    _("This device cannot check vouchers yet: connect it to another device. {amount} still to pay."),
+    _("This bar cannot accept vouchers yet."),
+    _("Connect this reader to another device: it cannot check vouchers yet. {amount} still to pay."),
 )
 INVALID: Final = handler.PaymentNotice(
     "no_voucher",
-    _("NO VOUCHER"),
-    _("This number is not known here."),
+    _("INVALID VOUCHER"),
+    _("This voucher number is not valid."),
     _(
-        "No voucher of this event has this number: type it again, or have it paid in another way. {amount} still to "
-        "pay."
+        "Enter the number again, or take another payment: it is not valid for this event. {amount} still to pay."
     ),
     is_decline=True,
 )
 ALREADY_APPLIED: Final = handler.PaymentNotice(
     "voucher_pays_already",
-    _("PAYS ALREADY"),
-    _("This voucher pays for your order already."),
-    _("This voucher pays for this order already. {amount} still to pay."),
+    _("ALREADY APPLIED"),
+    _("This voucher has already been applied to your order."),
+    _("This voucher has already been applied. {amount} still to pay."),
 )
 SPENT: Final = handler.PaymentNotice(
     "voucher_used",
-    _("USED BEFORE"),
-    _("This voucher was used before."),
-    _("This voucher was used before: {note}. It pays nothing more. {amount} still to pay."),
+    _("ALREADY USED"),
+    _("This voucher has already been used."),
+    _("Take another payment: this voucher has already been used ({note}). {amount} still to pay."),
     is_decline=True,
 )
 REMOVED: Final = handler.PaymentNotice(
     "voucher_removed",
-    _("USED BEFORE"),
-    _("This voucher was used before."),
-    _("A voucher of this order was used elsewhere meanwhile: {note}. It pays nothing here. {amount} still to pay."),
+    _("ALREADY USED"),
+    _("This voucher has already been used."),
+    _("Take another payment: a voucher on this order has been used elsewhere ({note}). {amount} still to pay."),
     is_decline=True,
 )
-GOODS_ONLY_TEXT: Final = _("A voucher pays for goods only, not for deposits or tips.")
+GOODS_ONLY_TEXT: Final = _("Vouchers do not cover deposits or tips.")
 GOODS_ONLY: Final = handler.PaymentNotice(
     "voucher_goods_only",
     _("GOODS ONLY"),
     GOODS_ONLY_TEXT,
-    _("A voucher pays for goods only, not for deposits or tips. {amount} still to pay in another way."),
+    _("Take the remaining {amount} another way: vouchers do not cover deposits or tips."),
 )
 WORTH_MORE: Final = handler.PaymentNotice(
     "voucher_worth_more",
     _("VOUCHER"),
     "",
     _(
-        "The voucher is worth {note}, and {amount} is to be paid: nothing is given back for the rest. Type 'voucher' "
-        "to take it all the same, or have it paid in another way."
+        "The voucher is worth {note}, but only {amount} is due, and no change is given. Type 'voucher' to accept it "
+        "anyway, or take another payment."
     ),
     is_question=True,
 )
 WORTH_MORE_THAN_GOODS: Final = replace(
     WORTH_MORE,
     staff=_(
-        "The voucher is worth {note}, but pays only for the goods among the {amount} due: nothing is given back for "
-        "the rest. Type 'voucher' to take it all the same, or have it paid in another way."
+        "The voucher is worth {note}, but covers only the goods in the {amount} due, and no change is given. Type "
+        "'voucher' to accept it anyway, or take another payment."
     ),
 )
 
@@ -105,12 +104,12 @@ class VoucherHandler(handler.PaymentHandler):
         "only_voucher",
         _("BY VOUCHER"),
         _("It was paid by voucher."),
-        _("{amount} was paid by voucher: give it back, and {choose}. Then it is good again."),
+        _("{amount} was paid by voucher: return the voucher and {choose}. It can then be used again."),
         _CHOOSE,
     )
-    refund_instruction = _("Give the voucher back: it is good again.")
+    refund_instruction = _("Return the voucher: it can be used again.")
     is_token = True
-    return_token_text = _("Give the voucher back.")
+    return_token_text = _("Return the voucher.")
 
     def can_settle(self, operation: Operation, abilities: Abilities) -> bool:
         return abilities.has_voucher_key
@@ -147,8 +146,8 @@ class VoucherHandler(handler.PaymentHandler):
         if value_minor > payable_minor and request.reference:
             value, loss = terms.currency.format(value_minor), terms.currency.format(value_minor - payable_minor)
             notice = WORTH_MORE if payable_minor == order.due_minor else WORTH_MORE_THAN_GOODS
-            attendee = _("Your voucher is worth {value}. Nothing is given back for the rest.").format(value=value)
-            choice = _("The guest would lose {loss}: {choose} to take it all the same, or have it paid in another way.")
+            attendee = _("Your voucher is worth {value}. No change is given.").format(value=value)
+            choice = _("The guest would lose {loss}: {choose} to accept it anyway, or take another payment.")
             staff = sentences("" if notice is WORTH_MORE else GOODS_ONLY_TEXT, choice.format(loss=loss, choose=_CHOOSE))
             return handler.PendingPayment(request, order, notice, value, attendee, staff)
         return OrderPayment(self.method, min(value_minor, payable_minor), reference)

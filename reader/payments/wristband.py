@@ -24,8 +24,8 @@ class WristbandHandler(handler.PaymentHandler):
     refund_notice = handler.PaymentNotice(
         "only_wristband",
         _("BY WRISTBAND"),
-        _("Please hold the wristband that paid to the reader."),
-        _("{amount} was paid by wristband, and goes back on that wristband: hold it to the reader."),
+        _("Please tap the wristband that paid."),
+        _("Refund {amount} to the wristband that paid: tap it now."),
     )
     uses_antenna = True
 

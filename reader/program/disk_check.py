@@ -61,15 +61,13 @@ class DiskHealth:
         """Return a message for staff if new taps must be declined, else None."""
         if self.free_bytes < FREE_BYTES_MIN:
             return _(
-                "This reader's storage is full ({megabytes} MB left): it takes no order that it may be unable to "
-                "save. Nothing was charged, and what was paid before is safe. Serve at another reader. Once somebody "
-                "has freed space on this one, it sells again by itself."
+                "Use another reader: this one's storage is full ({megabytes} MB left). It resumes once space is freed. "
+                "Nothing was charged, and earlier sales are safe."
             ).format(megabytes=self.free_bytes // 1_000_000)
         if self.is_slow:
             return _(
-                "This reader's storage is too slow ({milliseconds} ms to save an order): it takes none now. Nothing "
-                "was charged, and what was paid before is safe. Wait a moment, or serve at another reader. If it "
-                "stays like this, the storage is about to fail: take this reader out of service, and keep it."
+                "Wait, or use another reader: this one's storage is too slow ({milliseconds} ms). If this continues, "
+                "call a manager. Nothing was charged, and earlier sales are safe."
             ).format(milliseconds=f"{self._writes_ms[1]:.0f}")
         return None
 
@@ -90,7 +88,7 @@ async def monitor_disk(health: DiskHealth, device: Device, notify: Callable[[str
         obstacle = health.obstacle()
         if was_blocked != (obstacle is not None):
             was_blocked = obstacle is not None
-            notify(obstacle or _("This reader's storage is well again: it takes orders."))
+            notify(obstacle or _("This reader's storage is working again. You can sell."))
         await trio.sleep(POLL_INTERVAL_S)
 
 

@@ -149,7 +149,7 @@ def require_closed(directory: Path) -> None:
         from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415 - the web server is slow to import
 
         raise StallInUse(
-            f"the stall in {directory} is already open and keeps selling; nothing was changed. To see its page, open "
+            f"the stall in {directory} is already running; nothing was changed. To see its page, open "
             f"{directory / LAUNCH_FILE} in the browser"
         ) from error
     except OSError as error:

@@ -89,7 +89,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
         if not dialogue.dry_run:
             trio.run(change_prices, directory, preview.rows)
             outcome = (
-                "Nothing changed: the stall uses this list already"
+                "Nothing changed: the stall already uses this list"
                 if preview.is_unchanged
                 else f"The stall uses {setup.prices} from now on"
             )

@@ -70,7 +70,7 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
 
     async def store() -> str:
         await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
-        return "the log for this start is signed, and will be stored with the first sale"
+        return "this run's log is signed, and will be stored with the first sale"
 
     async def poll() -> str:
         assert antenna is not None
@@ -120,7 +120,7 @@ async def _dry_taps(
     durations_ms = [tap.total_us / 1000 for tap in terminal.recorder.take() if tap.total_us]
     if not durations_ms:
         return "the first was not approved"
-    return f"{len(durations_ms)}, the first in {durations_ms[0]:.1f} ms, the last in {durations_ms[-1]:.1f} ms"
+    return f"{len(durations_ms)} approved, the first in {durations_ms[0]:.1f} ms, the last in {durations_ms[-1]:.1f} ms"
 
 
 class _MemoryChip:

@@ -34,7 +34,7 @@ class Cashiers:
         """
         sign_ins = self._sign_ins()
         if sign_ins.cashiers and self.needs_sign_in(screen):
-            text = _("nobody is signed in here: {sign_in} and your PIN, then try again. Nothing was changed")
+            text = _("nobody is signed in here: {sign_in} and enter your PIN, then try again. Nothing was changed")
             raise RegisterError(text.format(sign_in=SIGN_IN))
         return sign_ins.cashier_at(screen)
 
@@ -46,7 +46,7 @@ class Cashiers:
             )
         cashier = await self._device.surroundings.in_thread(partial(staff.with_pin, pin))
         if cashier is None:
-            raise RegisterError(_("nobody has this PIN: type it again, or ask who made the list"))
+            raise RegisterError(_("wrong PIN: try again, or ask a manager"))
         await self._drawer.record_sign_in(cashier.number, lambda before: before.with_cashier(screen, cashier.number))
         return cashier
 

@@ -91,7 +91,7 @@ class RegisterClock:
             if self._has_hourly_prices and not has_noted:
                 has_noted = True
                 note(
-                    f"Prices by the hour follow this machine's local time: it is {self._local_time():%H:%M %Z (UTC%z)}"
+                    f"Timed prices follow this machine's local time: it is {self._local_time():%H:%M %Z (UTC%z)}"
                     ". If the time zone is wrong, set it (timedatectl set-timezone) and restart."
                 )
             fault = self.fault()
@@ -122,7 +122,7 @@ class RegisterClock:
 
     def _warning(self, fault: ClockFault) -> str:
         problem = _("This register's clock is wrong: it shows {time}, {reason}.")
-        prices = _("Until it is set, the usual prices apply instead of prices by the hour.")
+        prices = _("Standard prices apply instead of timed prices until it is set.")
         return sentences(
             problem.format(time=self._shown(), reason=_REASONS[fault]),
             prices if self._has_hourly_prices else "",
@@ -131,7 +131,7 @@ class RegisterClock:
 
     def _reply(self, fault: ClockFault | None) -> RegisterReply:
         if fault is None:
-            prices = _("Prices by the hour apply.") if self._has_hourly_prices else ""
+            prices = _("Timed prices apply.") if self._has_hourly_prices else ""
             text = sentences(_("This register's clock shows {time}.").format(time=self._shown()), prices)
             panel = Panel(Light.PLAIN, _("CLOCK"), staff=text)
             return RegisterReply("clock", text, panel, fields={"text": text, "fault": None})

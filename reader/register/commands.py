@@ -97,18 +97,18 @@ class Register:
         match line.split():
             case ["sign", "in", *pin] | ["signin", *pin]:
                 cashier = await self.cashiers.sign_in(screen, "".join(pin))
-                text = _("{name} sells here now.").format(name=cashier.name)
-                return notice_reply("signed_in", _("HELLO"), text, cashier=cashier.number, name=cashier.name)
+                text = _("{name} is signed in.").format(name=cashier.name)
+                return notice_reply("signed_in", _("SIGNED IN"), text, cashier=cashier.number, name=cashier.name)
             case ["sign", "out"] | ["signout"]:
                 await self.cashiers.sign_out(screen)
-                return notice_reply("signed_in", _("SIGNED OUT"), _("Nobody sells here now."), cashier=0, name="")
+                return notice_reply("signed_in", _("SIGNED OUT"), _("Nobody is signed in here."), cashier=0, name="")
             case ["clock", "is", "right"]:
                 return self.clock.confirm()
             case ["float", *amount]:
                 minor = self._amount(" ".join(amount), "float 100")
                 await self.drawer.open(minor, self.cashiers.signer(screen), self.before_float)
                 self._kick_drawer()
-                text = _("{amount} is in the drawer.").format(amount=self._money(minor))
+                text = _("Opening float: {amount}.").format(amount=self._money(minor))
                 return notice_reply("drawer", _("DRAWER OPEN"), text, float_minor=minor)
             case ["put", "in", *rest]:
                 return await self._move_cash(TillAction.PUT_IN, "put in 20", rest, screen)
@@ -144,13 +144,13 @@ class Register:
         match = _AMOUNT_AND_NOTE.fullmatch(" ".join(rest))
         minor, note = self._amount(match[1] if match else "", example), (match[2] or "") if match else ""
         if not minor:
-            raise RegisterError(_("type how much, like {example}. Nothing was changed").format(example=repr(example)))
+            raise RegisterError(_("enter an amount above zero, like {example}. Nothing was changed").format(example=repr(example)))
         await self.drawer.move(action, minor, note[:TILL_NOTE_CHARS_MAX], self.cashiers.signer(screen))
         self._kick_drawer()
         if action is TillAction.PUT_IN:
-            title, text = _("PUT IN"), _("{amount} put into the drawer.")
+            title, text = _("CASH IN"), _("{amount} added to the drawer.")
         else:
-            title, text = _("TAKEN OUT"), _("{amount} taken out of the drawer.")
+            title, text = _("CASH OUT"), _("{amount} removed from the drawer.")
         return notice_reply("drawer", title, text.format(amount=self._money(minor)), amount_minor=minor, note=note)
 
     def _kick_drawer(self) -> None:
@@ -160,7 +160,7 @@ class Register:
     def _amount(self, typed: str, example: str) -> int:
         if not typed:
             raise RegisterError(
-                _("type the amount too, like {example}. Nothing was changed").format(example=repr(example))
+                _("enter an amount, like {example}. Nothing was changed").format(example=repr(example))
             )
         return self.currency().parse(typed, maximum_minor=TOTAL_MINOR_MAX)
 
@@ -190,10 +190,10 @@ class Register:
         status = ""
         if prints:
             copy = self._issuer.print(recorded, translated, self.cashiers.signer(screen))
-            english, translated, status = english.as_copy(copy), translated.as_copy(copy), _("It is being printed.")
+            english, translated, status = english.as_copy(copy), translated.as_copy(copy), _("Printing.")
         receipt_id, code = self._device.certificate.receipt_id(english.number), qr_svg(translated.qr_text(), error="l")
         title = _("RECEIPT {number}").format(number=receipt_id)
-        panel = Panel(Light.PLAIN, title, "", _("Scan it to take it with you."), status, qr=code)
+        panel = Panel(Light.PLAIN, title, "", _("Scan the code for your receipt."), status, qr=code)
         text = english.text(PAPER_COLUMNS) + (f"\n{status}" if status else "")
         fields: dict[str, Json] = {
             "receipt": english.number,

@@ -36,7 +36,7 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
     side = _named_side(device, card, side_number)
     document, account = device.views.venue.document(), device.cards.account(card)
     if Role.TILL not in device.certificate.roles or document is None:
-        raise CannotReimburse(_("only a till that has the venue document can do that. Nothing was changed"))
+        raise CannotReimburse(_("only a till with the venue configuration can do that. Nothing was changed"))
     if _is_credited_by_manager(device, card, side):
         return
     existing = _existing_reimbursement(account, side)
@@ -49,8 +49,8 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
         if outgoing_reissues(account) and amount_minor < existing.amount_minor:
             raise CannotReimburse(
                 _(
-                    "the money of wristband {number} was moved already, with all that the copy paid on the other side. "
-                    "Nothing was changed"
+                    "the balance of wristband {number} has already been moved, with a reimbursement for the other "
+                    "purchases. Nothing was changed"
                 ).format(number=wristband_number(card))
             )
         drafts.append(_withdrawal(device, card, existing))
@@ -83,8 +83,8 @@ def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:
     excess_minor = max(0, sum(_spent_minor(account, side, account.rules) for side in sides) - total_minor)
     if not total_minor:
         return ""
-    text = _("The venue reimburses {amount} of it, which a copy paid").format(amount=currency.format(total_minor))
-    excess = _("The copy paid {amount} more, above the cap: a manager can raise it and credit the case")
+    text = _("This includes {amount} reimbursed by the venue for the copy's purchases").format(amount=currency.format(total_minor))
+    excess = _("Another {amount} is above the reimbursement cap: a manager can raise the cap and credit it")
     return join(". ", (text, excess.format(amount=currency.format(excess_minor)) if excess_minor else ""))
 
 
@@ -93,16 +93,16 @@ def _named_side(device: Device, card: bytes, side_number: str) -> SpendBranch:
     if not sides:
         raise CannotReimburse(
             _(
-                "no double spend of wristband {number} is known here, so there is nothing to reimburse. 'reissue "
-                "{number}' moves what is left; a manager can credit what the guest did not buy: see 'tapmesh "
+                "no copy of wristband {number} has been detected, so there is nothing to dispute. 'reissue {number}' "
+                "moves the remaining balance. A manager can credit purchases that the guest did not make: see 'tapmesh "
                 "cases history {number}'. Nothing was changed"
             ).format(number=number)
         )
     if not side_number.isdecimal() or not 1 <= int(side_number) <= len(sides):
         raise CannotReimburse(
             _(
-                "{side_number} is none of the numbers on the screen, 1 to {count}: type 'reissue {number} not 1' if "
-                "what stands beside 1 was not paid by the guest. Nothing was changed"
+                "{side_number} is not in the list (1 to {count}). To dispute the purchases numbered 1, type 'reissue "
+                "{number} not 1'. Nothing was changed"
             ).format(side_number=repr(side_number), count=len(sides), number=number)
         )
     return sides[int(side_number) - 1]
@@ -116,8 +116,8 @@ def _is_credited_by_manager(device: Device, card: bytes, side: SpendBranch) -> b
     if decisions and not any(one.kept and side.taps[0].written in one.seen for one in decisions):
         raise CannotReimburse(
             _(
-                "a manager has decided that the venue does not reimburse this side: see 'tapmesh cases show {number}'. "
-                "'reissue {number}' moves what is left. Nothing was changed"
+                "a manager has decided not to reimburse these purchases: see 'tapmesh cases show {number}'. 'reissue "
+                "{number}' moves the remaining balance. Nothing was changed"
             ).format(number=wristband_number(card))
         )
     return bool(decisions)
@@ -135,8 +135,8 @@ def _withdrawal(device: Device, card: bytes, existing: Reimbursement) -> EntryDr
     if log_id not in device.history:
         raise CannotReimburse(
             _(
-                "{device} was told already that the other side is not the guest's. 'reissue {number}' moves the money; "
-                "if that was wrong, a manager can resolve the case: see 'tapmesh cases show {number}'. Nothing was "
+                "the other purchases were already disputed at {device}. 'reissue {number}' moves the balance. If that "
+                "dispute was a mistake, a manager can resolve the case: see 'tapmesh cases show {number}'. Nothing was "
                 "changed"
             ).format(device=author_name(device, log_id), number=number)
         )

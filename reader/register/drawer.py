@@ -64,7 +64,7 @@ class Drawer:
         """Record the opening float and start accepting cash. `before` runs only if the float is accepted."""
         async with self._lock:
             if self.state.is_open:
-                raise RegisterError(_("the drawer is open already: add cash with 'put in 20'. Nothing was changed"))
+                raise RegisterError(_("the drawer is already open: add cash with 'put in 20'. Nothing was changed"))
             if before is not None:
                 await before()
             await self._append(TillBody(TillAction.FLOAT, cashier, amount_minor), replace(self.state, is_open=True))
@@ -74,7 +74,7 @@ class Drawer:
         async with self._lock:
             if not self.state.is_open:
                 raise RegisterError(
-                    _("the drawer is not open: count what is in it first, like 'float 100'. Nothing was changed")
+                    _("open the drawer first: enter the float, like 'float 100'. Nothing was changed")
                 )
             await self._append(TillBody(action, cashier, amount_minor, note), self.state)
 
@@ -116,7 +116,7 @@ class Drawer:
             return False
         writer.write(_refuse_during_order)
         if day.is_empty and not self.state.is_open:
-            raise RegisterError(_("nothing happened since the drawer was closed last. Nothing was changed"))
+            raise RegisterError(_("there have been no transactions since the last count. Nothing was changed"))
         if abs(day.expected_minor) > TOTAL_MINOR_MAX:
             raise RegisterError(
                 _(
@@ -135,12 +135,12 @@ def _refuse_during_order(store: BatchStore) -> None:
         return
     if saved.order.is_settled:
         text = _(
-            "finish first: an order was completed before the restart, so {confirm}. Then count. Nothing was changed"
+            "an order was completed before the restart: {confirm}, then count. Nothing was changed"
         )
         raise RegisterError(text.format(confirm=CONFIRM_SERVED))
     if saved.at_terminal:
-        raise RegisterError(_("finish first: a card payment has no result yet. Then count. Nothing was changed"))
-    raise RegisterError(_("finish first: an order is partly paid. Complete or cancel it. Nothing was changed"))
+        raise RegisterError(_("a card payment has no result yet: finish it, then count. Nothing was changed"))
+    raise RegisterError(_("an order is partly paid: complete or cancel it, then count. Nothing was changed"))
 
 
 def _write_till(body: TillBody, state: RegisterState, writer: LogWriter) -> None:

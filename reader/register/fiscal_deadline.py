@@ -70,12 +70,12 @@ class FiscalDeadline:
         if unsent is None or self._urgency(unsent, ack) < Urgency.STOP:
             return None
         text = _(
-            "Sales of this register have waited more than 24 hours for the tax office: it takes no new order. Open "
-            "orders can still be paid, and sales taken back. No sale is lost. Bring a network or a courier here. If it "
-            "stays closed then, the office types: tapmesh fiscal reset {register}."
+            "Connect this register, or call a courier: its sales have not reached the tax service for 24 hours, so it "
+            "takes no new orders. Open orders and refunds still work, and no sale is lost. If it stays closed, the "
+            "office must run: tapmesh fiscal reset {register}."
         ).format(register=repr(self._device.certificate.name))
         hint = _(
-            "For part of that time the machine was off, by its clock. If the clock was wrong, type: clock was wrong"
+            "Its clock says that it was switched off for part of that time. If that is not so, type: clock was wrong"
         )
         depends_on_wall_clock = (unsent.age_ms or 0) - unsent.off_ms < FISCAL_STOP_S * 1000
         return sentences(text, hint) if depends_on_wall_clock else text
@@ -122,9 +122,9 @@ class FiscalDeadline:
         unsent, _ack = self._refresh()
         if unsent is not None and unsent.clock_was_wrong():
             self._saved_ms = None
-            text = _("The time for which this machine was off counts no more. It takes orders as before.")
+            text = _("The time spent switched off no longer counts towards the deadline. You can sell.")
         else:
-            text = _("Nothing was changed: what this machine's clock says has no part in whether it takes orders.")
+            text = _("Nothing was changed: the clock does not affect this register's deadline.")
         return _reply(Light.PLAIN, _("CLOCK"), text)
 
     async def run(self, show: Callable[[RegisterReply], None]) -> None:
@@ -145,8 +145,8 @@ class FiscalDeadline:
     def _announcement(self, unsent: UnsentSales, ack: FiscalMark | None) -> RegisterReply:
         match self._urgency(unsent, ack):
             case Urgency.NONE:
-                text = _("The tax office has the sales of this register: it takes orders as usual.")
-                return _reply(Light.PLAIN, _("TAX OFFICE"), text)
+                text = _("This register's sales have reached the tax service. You can sell as usual.")
+                return _reply(Light.PLAIN, _("SALES SENT"), text)
             case Urgency.STOP:
                 return _reply(Light.AMBER, _("CLOSED"), self.obstacle() or "")
             case _:
@@ -226,15 +226,15 @@ class FiscalDeadline:
         deadline = self._deadline_text(unsent)
         if ack is not None and ack.state is FiscalState.STOPPED:
             text = _(
-                "Tell the office now: no more sales of this register are sent to the tax office before somebody there "
-                "acts. Sell on until {deadline}; from then on it takes no new order."
+                "Tell the office now: this register's sales are no longer being sent to the tax service. It stops "
+                "taking orders at {deadline}."
             ).format(deadline=deadline)
-            return _reply(Light.AMBER, _("TELL OFFICE"), text)
+            return _reply(Light.AMBER, _("CALL THE OFFICE"), text)
         text = _(
-            "Bring a network or a courier here by {deadline}: sales of this register must reach the tax office. "
-            "Without one it takes no new order from then on."
+            "Connect this register, or call a courier, by {deadline}. It then stops taking orders until its sales reach "
+            "the tax service."
         ).format(deadline=deadline)
-        return _reply(Light.AMBER, _("BY {deadline}").format(deadline=deadline), text)
+        return _reply(Light.AMBER, _("SYNC BY {deadline}").format(deadline=deadline), text)
 
 
 def _reply(light: Light, title: str, text: str) -> RegisterReply:

@@ -72,7 +72,7 @@ class PrintQueue:
         try:
             self._jobs.send_nowait(job)
         except trio.WouldBlock:
-            raise LocalError(_("The printer has too much to do: print the receipt again in a moment.")) from None
+            raise LocalError(_("The printer is busy: print the receipt again in a moment.")) from None
         if isinstance(job, ReceiptJob):
             self._unfinished.append(job)
 

@@ -25,9 +25,9 @@ from reader.register.printer_status import NO_PAPER, PrinterStatus, StatusReques
 
 PRINT_S_MAX: Final = 10.0
 """Timeout of a job, including its wait for earlier jobs."""
-UNREACHABLE: Final = _("The printer is not there: check that it is switched on and connected.")
-TIMED_OUT: Final = _("The printer does not take the receipt: switch it off and on, then print the receipt again.")
-DISCONNECTED: Final = _("The printer went away while it printed: check its cable, then print the receipt again.")
+UNREACHABLE: Final = _("Printer not found: check that it is switched on and connected.")
+TIMED_OUT: Final = _("The printer is not responding: switch it off and on, then print the receipt again.")
+DISCONNECTED: Final = _("The printer was disconnected while printing: check its cable, then print the receipt again.")
 INTERRUPTED: Final = _("The receipt may be incomplete, and the printer may still finish it. {fault}")
 
 _STATUS_TIMEOUT_S: Final = 1.0
@@ -85,7 +85,7 @@ class Printer:
             case trio.BrokenResourceError():
                 return DISCONNECTED
             case PermissionError():
-                return _("The printer may not be used: this program has no right to write to {device}.").format(
+                return _("The printer cannot be used: permission denied for {device}.").format(
                     device=self._device
                 )
             case _:

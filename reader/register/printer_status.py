@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from mesh.messages import Message, _
 
-NO_PAPER: Final = _("The printer has no paper: put in a new roll, then print the receipt again.")
+NO_PAPER: Final = _("The printer is out of paper: put in a new roll, then print the receipt again.")
 COVER_OPEN: Final = _("The printer's cover is open: close it, then print the receipt again.")
 JAMMED: Final = _("The printer is jammed: clear the paper from it, switch it off and on, then print the receipt again.")
 OVERHEATED: Final = _("The printer has paused, usually because it is too hot: wait, then print the receipt again.")

@@ -14,12 +14,12 @@ from mesh.shell.devices.device import Device
 
 POLL_S: Final = 10.0
 NEARLY_USED: Final = _(
-    "This reader has used most of its quota for the event, and will stop taking orders when it runs out. Avoid "
-    "restarting it, and ask the office to enrol it again."
+    "Ask the office to enrol this reader again, and avoid restarting it. It is close to its transaction limit, at which "
+    "it stops taking orders."
 )
 USED_UP: Final = _(
-    "This reader has used up its quota for the event and takes no more orders. Nothing was charged. Serve at another "
-    "reader, leave this one switched on, and ask the office to enrol it again."
+    "Use another reader: this one has reached its transaction limit. Leave it switched on, and ask the office to enrol "
+    "it again. Nothing was charged."
 )
 
 

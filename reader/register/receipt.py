@@ -173,7 +173,7 @@ class CustomerReceipt:
         items = map(self._qr_item, self.items)
         whole = [*self._origin(), *titles, *items, total, *vat, *tenders, *footer]
         origin = _truncate(heading.register, _REGISTER_BYTES_MAX), _truncate(heading.sold_at, _SOLD_AT_BYTES_MAX)
-        summary = [*origin, *titles, self._render(_("Lines: {count}"), count=len(self.items)), total]
+        summary = [*origin, *titles, self._render(_("Items: {count}"), count=len(self.items)), total]
         short = [*summary, *vat, *footer]
         layouts = whole, [*heading.seller_details, *short], short, [*summary, *vat[-1:], *footer]
         texts = ["\n".join(filter(None, rows)) for rows in layouts]
@@ -198,7 +198,7 @@ class CustomerReceipt:
             template = "DUPLICATA {number}" if self.heading.is_french else _("COPY {number}")
             titles.append(self._render(template, number=self.heading.copy or "").strip())
         if self.corrects is not None:
-            title = _("Takes back receipt {number}") if self.corrects else _("Takes back an earlier receipt")
+            title = _("Refund of receipt {number}") if self.corrects else _("Refund of an earlier receipt")
             titles.append(self._render(title, number=self.heading.receipt_id(self.corrects)))
         return titles
 
@@ -218,10 +218,10 @@ class CustomerReceipt:
     def _vat(self) -> Iterator[tuple[str, int]]:
         """A line for each rate, and their sum where there are several."""
         for vat in self.vat:
-            label = self._render(_("VAT {rate} of {net} net"), rate=_percent(vat.rate), net=self._amount(vat.net_minor))
+            label = self._render(_("VAT {rate} on {net}"), rate=_percent(vat.rate), net=self._amount(vat.net_minor))
             yield label, vat.vat_minor
         if len(self.vat) > 1:
-            yield self._render(_("All VAT, of {net} net"), net=self._amount(self.net_minor)), self.vat_minor
+            yield self._render(_("Total VAT on {net}"), net=self._amount(self.net_minor)), self.vat_minor
 
     def _payments(self) -> list[tuple[str, int]]:
         rounding = [(self._render(_("Rounding")), self.rounding_minor)] if self.rounding_minor else []
@@ -229,7 +229,7 @@ class CustomerReceipt:
 
     def _footer(self) -> list[str]:
         offline = [self._render(_("Sold offline"))] if self.heading.offline else []
-        return [*offline, self._render(_("Entry {entry}"), entry=self.entry)]
+        return [*offline, self._render(_("Ref. {entry}"), entry=self.entry)]
 
     def _render(self, template: str, **values: str | int) -> str:
         return self.translate(template.format(**values))

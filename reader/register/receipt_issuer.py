@@ -59,9 +59,8 @@ class ReceiptIssuer:
             raise RegisterError(text.format(number=receipt_id))
         if self._may_lack_entries_about(recorded):
             text = _(
-                "this register has lost entries, and cannot tell whether receipt {number} was refunded. Nothing was "
-                "changed. Connect it to the other devices. If the entries are lost for good, use 'take out' for cash "
-                "or 'refund' at a till"
+                "this register has lost records, and cannot tell whether receipt {number} was refunded. Nothing was "
+                "changed. Let it sync. If the records are gone for good, use 'take out' for cash or 'refund' at a till"
             )
             raise RegisterError(text.format(number=receipt_id))
         return recorded
@@ -72,11 +71,11 @@ class ReceiptIssuer:
         if found:
             return found
         if self._device.history.is_incomplete and number:
-            text = _("receipt {number} is not stored here, but this register has lost entries. Nothing was changed")
+            text = _("receipt {number} was not found, and may be among this register's lost records. Nothing was changed")
         elif number:
-            text = _("receipt {number} is not one of this register's. Nothing was changed")
+            text = _("receipt {number} was not found at this register. Nothing was changed")
         else:
-            raise RegisterError(_("nothing was sold here yet. Nothing was changed"))
+            raise RegisterError(_("there are no sales yet. Nothing was changed"))
         raise RegisterError(text.format(number=self._device.certificate.receipt_id(number)))
 
     def _may_lack_entries_about(self, recorded: RecordedSale) -> bool:
@@ -119,10 +118,10 @@ class ReceiptIssuer:
     def print(self, recorded: RecordedSale, receipt: CustomerReceipt, cashier: int) -> int:
         """Queue a print, or raise `LocalError`. Return its copy number, provided that the jobs before it succeed."""
         if self._print_queue is None:
-            raise RegisterError(_("no printer is set up here: the guest can take the receipt from the screen"))
+            raise RegisterError(_("no printer is set up here: the guest can scan the receipt on the screen"))
         copy = max(self._next_copy(recorded), self._print_queue.next_copy(receipt.number))
         if copy > COPY_MAX:
-            text = _("a receipt can have at most {count} copies: the guest can take it from the screen")
+            text = _("a receipt can have at most {count} copies: the guest can scan it on the screen")
             raise RegisterError(text.format(count=COPY_MAX))
         self._print_queue.print(ReceiptJob(receipt.number, copy, partial(self._commit_print, receipt, cashier)))
         return copy

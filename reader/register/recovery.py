@@ -39,7 +39,7 @@ _SETTLE_S: Final = 0.5
 """Entries return in many batches. Staff are told once they pause for this long."""
 _WARNING_S: Final = 15.0
 _INCOMPLETE: Final = _(
-    "Some have not come back yet: until they do, it refunds no earlier receipt, and its totals may be too low."
+    "Until it has synced, it cannot refund earlier receipts, and its totals may be too low."
 )
 _RECONNECT: Final = _("Connect it to the other devices.")
 
@@ -130,8 +130,8 @@ class RegisterRecovery:
 
     def _warning(self) -> str:
         lost = _(
-            "This register has lost entries, as after a restore. Its receipts continue from {receipt}. It cannot "
-            "vouch for sales and refunds that never reached another device."
+            "This register has lost records, probably in a restore. Its receipts continue from {receipt}. Sales and "
+            "refunds that had not synced may be missing."
         ).format(receipt=self._device.certificate.receipt_id(self.receipt_floor() + 1))
         return sentences(lost, _INCOMPLETE if self._history.is_incomplete else "")
 

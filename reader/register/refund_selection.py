@@ -84,13 +84,13 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
     """Return the refund order, or raise `RegisterError`. `name_of` names a line's product, or returns ""."""
     sale, number = history.sale, request.receipt_id
     if sale.about:
-        text = _("receipt {number} gave money back itself: say the number of the sale. Nothing was changed")
+        text = _("receipt {number} is itself a refund: enter the number of the sale. Nothing was changed")
         raise RegisterError(text.format(number=number))
     all_lines = _open_lines(sale, history.refunds, name_of)
     lines = [item for item in all_lines if item.units]
     if not lines:
         raise RegisterError(
-            _("all of receipt {number} was given back already. Nothing was changed").format(number=number)
+            _("receipt {number} has already been refunded in full. Nothing was changed").format(number=number)
         )
     chosen = _select(all_lines, request) if request.selection else {item: item.units for item in lines}
     summary = ", ".join(f"{units} {item.name}" for item, units in chosen.items())
@@ -101,8 +101,8 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
     if splits_token(refund, original):
         raise RegisterError(
             _(
-                "a voucher paid for that, and goes back whole: type 'back {number}', and ring up again what is "
-                "kept. Nothing was changed"
+                "a voucher can only be refunded in full: type 'back {number}', then enter the items that the guest "
+                "keeps. Nothing was changed"
             ).format(number=number)
         )
     return refund
@@ -152,7 +152,7 @@ def _select(lines: Sequence[_OpenLine], request: RefundRequest) -> Counter[_Open
         raise RegisterError(_("{reason}. Nothing was changed").format(reason=message_of(error))) from error
     for item, matches in requested:
         if len(matches) != 1:
-            text = _("{name} is not one line of receipt {number}. Nothing was changed")
+            text = _("{name} does not match exactly one item on receipt {number}. Nothing was changed")
             if matches and all(line.is_open_amount for line in matches):
                 text = _("receipt {number} has several amounts: type one, like 'amount {example}'. Nothing was changed")
             example = format_plain_amount(matches[0].line.unit_minor, request.currency) if matches else ""
@@ -160,7 +160,7 @@ def _select(lines: Sequence[_OpenLine], request: RefundRequest) -> Counter[_Open
         (line,) = matches
         units = line.units if item.quantity is None else item.quantity
         if not 0 < units <= line.units - chosen[line]:
-            text = _("receipt {number} has {available} of {name} left. Nothing was changed")
+            text = _("receipt {number} has {available} of {name} left to refund. Nothing was changed")
             raise RegisterError(text.format(number=request.receipt_id, available=line.units, name=repr(item.text)))
         chosen[line] += units
     return chosen
@@ -218,7 +218,7 @@ def _payment_of_tender(tender: Tender, taps: Mapping[bytes, TapBody]) -> OrderPa
         return OrderPayment(tender.kind, tender.amount_minor, tender.reference)
     if tender.reference not in taps:
         raise RegisterError(
-            _("this register has lost the tap that paid for that receipt: refund it at a till. Nothing was changed")
+            _("this register has lost the record of that payment: refund it at a till. Nothing was changed")
         )
     return replace(payment_of(taps[tender.reference]), amount_minor=tender.amount_minor)
 

@@ -68,7 +68,7 @@ async def parse_account_command(
         case ["correct"]:
             if not isinstance(last, Balance) or not last.account.signed_record:
                 raise CannotReissue(
-                    _("hold the wristband to this till first, without an order, then 'correct' it. Nothing was changed")
+                    _("tap the wristband without an order first, then sync its balance. Nothing was changed")
                 )
             return await _correct(device, last.card, last.account.signed_record, sighted(last.card))
         case _:
@@ -83,8 +83,7 @@ def _select_wristband(number: Sequence[str], device: Device, last: LastPresented
     if last is None or not is_unusable or last.card not in device.cards.cards():
         raise CannotReissue(
             _(
-                "type the number of the wristband whose money is to be moved, like reissue 3f9a-77c2. Nothing was "
-                "changed"
+                "enter the number of the wristband to replace, like reissue 3f9a-77c2. Nothing was changed"
             )
         )
     return last.card
@@ -95,15 +94,15 @@ async def _reissue(device: Device, card: bytes, sighted: Sequence[bytes]) -> New
     statement, number = await _statement(device, card, sighted), wristband_number(card)
     missing = _missing_text(device, statement)
     if not statement.movable_minor:
-        reason = _("there is no money left in the account of wristband {number}").format(number=number)
+        reason = _("wristband {number} has no balance to move").format(number=number)
         if outgoing_reissues(device.cards.account(card)):
-            reason = _("the money of wristband {number} was moved to another one already").format(number=number)
+            reason = _("the balance of wristband {number} has already been moved to another one").format(number=number)
         raise CannotReissue(join(". ", (reason, missing, _("Nothing was changed"))))
     currency = _currency(device)
     sides = side_lines(device.cards, card, partial(author_name, device))
     reimbursed = reimbursement_text(device, card, currency)
     choice = "" if reimbursed else assistance.choice_text(number, sides, currency)
-    source = _("It is the money of wristband {number}, and goes onto a NEW one").format(number=number)
+    source = _("Tap a NEW wristband to give it the balance of {number}").format(number=number)
     note = with_full_stop(join(". ", (source, reimbursed, choice, missing)))
     return NewOrder(
         Operation.REISSUE, statement.movable_minor, await _record_to_consume(device, card, statement), note=note
@@ -118,10 +117,9 @@ def _refuse_if_moved_twice(device: Device, card: bytes) -> None:
         tills = join_with_word(_("and"), sorted({author_name(device, tap.log_id) for tap in doubled[0].taps}))
         raise CannotReissue(
             _(
-                "the money of wristband {number} came from wristband {origin}, which was replaced twice, at {tills}. "
-                "One of the new wristbands has money that is not there, so both are held, and another new one would be "
-                "held too: ask a manager. See 'tapmesh cases show {origin}'. Once the manager has unblocked the other "
-                "one, 'reissue {origin}' moves what is left here. Nothing was changed"
+                "ask a manager: the balance of wristband {number} came from {origin}, which was replaced twice, at "
+                "{tills}, so both replacements are blocked. See 'tapmesh cases show {origin}'. Once the other one is "
+                "unblocked, 'reissue {origin}' moves what is left. Nothing was changed"
             ).format(number=wristband_number(card), origin=wristband_number(doubled[0].card), tills=tills)
         )
 
@@ -144,13 +142,13 @@ async def _replaced_records(device: Device, card: bytes) -> set[bytes]:
 async def _correct(device: Device, card: bytes, signed_record: bytes, sighted: Sequence[bytes]) -> NewOrder:
     statement, number = await _statement(device, card, [signed_record, *sighted]), wristband_number(card)
     if statement.missing:
-        reason = _("wristband {number} cannot be corrected yet.").format(number=number)
+        reason = _("the balance of wristband {number} cannot be synced yet.").format(number=number)
         raise CannotReissue(
             sentences(reason, with_full_stop(_missing_text(device, statement)), _("Nothing was changed"))
         )
     if statement.balance_minor <= decode_record(signed_record[:RECORD_BYTES]).balance:
         raise CannotReissue(
-            _("wristband {number} shows all that the venue's ledger has for it. Nothing was changed").format(
+            _("the balance of wristband {number} is already up to date. Nothing was changed").format(
                 number=number
             )
         )

@@ -30,7 +30,7 @@ from reader.register.receipt_issuer import letterhead
 from reader.register.reply import SHEET_S, RegisterReply, notice_reply
 from reader.register.report_paper import report_paper_rows
 
-_INCOMPLETE: Final = _("Entries are missing: totals may be too low.")
+_INCOMPLETE: Final = _("Some records are missing: totals may be too low.")
 
 
 class RegisterReports:
@@ -67,7 +67,7 @@ class RegisterReports:
         """Print Z report number `z`, or the latest for None."""
         queue, day = self._require_printer(), await self._drawer.closed_day(z)
         if day is None and z is None:
-            raise RegisterError(_("there is no Z report yet: counting the drawer closes the day. Nothing was printed"))
+            raise RegisterError(_("there is no Z report yet: count the drawer first. Nothing was printed"))
         if day is None:
             raise RegisterError(_("this register has no Z report {number}. Nothing was printed").format(number=z))
         return await self._print_on_request(queue, day, screen)
@@ -126,7 +126,7 @@ def _failure_reply(day: BusinessDay, sheet: str, problem: str) -> RegisterReply:
 
 
 def _title(day: BusinessDay) -> str:
-    return f"Z {day.z}" if day.is_closed else _("REPORT")
+    return f"Z {day.z}" if day.is_closed else _("X REPORT")
 
 
 def _name(day: BusinessDay) -> str:

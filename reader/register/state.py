@@ -22,7 +22,7 @@ from reader.orders.saved_order import REGISTER_KEY
 
 CONSOLE: Final = ""
 """The screen name of typed commands."""
-_UNREADABLE: Final = "the register's state in this device's store cannot be read: stop selling on it"
+_UNREADABLE: Final = "the register's state in this device's store cannot be read: stop using this device"
 
 
 @dataclass(frozen=True, slots=True)

@@ -95,16 +95,16 @@ class TopUpReceipts:
         lines = self._lines(top_up, translate)
         if prints:
             if self._print_queue is None:
-                raise RegisterError(_("no printer is set up here: the guest can take the receipt from the screen"))
+                raise RegisterError(_("no printer is set up here: the guest can scan the receipt on the screen"))
             paper = encode_report(map(ReceiptRow, _wrap([(transliterate(text), amount) for text, amount in lines])))
             self._print_queue.print(ReportJob(paper, screen, _failure_reply))
-        status = _("It is being printed.") if prints else ""
+        status = _("Printing.") if prints else ""
         # The QR code leaves out the letterhead, which could make it too dense for a small display.
         code = "\n".join(f"{text} {amount}".rstrip() for text, amount in self._body(top_up, translate))
         panel = Panel(
             Light.PLAIN,
             _("TOP-UP RECEIPT"),
-            attendee=_("Scan it to take it with you."),
+            attendee=_("Scan the code for your receipt."),
             staff=status or _("Wristband {number}").format(number=top_up.wristband),
             offers=() if self._print_queue is None else (_PRINT_OFFER,),
             qr=qr_svg(code, error="l"),

@@ -102,7 +102,7 @@ export function setUnit(unit) {
 export function warmUp() {
   for (const light of ["green", "red", "amber", "plain"]) {
     for (const length of [1, 8]) {
-      showCard({ light, word: "READY", sum: "0123456789.", guest: "Hold your wristband to the reader.", staff: "Nothing was charged. ".repeat(length) });
+      showCard({ light, word: "READY", sum: "0123456789.", guest: "Tap your wristband.", staff: "Nothing was charged. ".repeat(length) });
       query(".card").getBoundingClientRect();
       query(".staff .say").getBoundingClientRect();
     }

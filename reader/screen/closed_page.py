@@ -34,10 +34,10 @@ READ_S: Final = 20.0
 """Minimum display time for a failure at start-up, such as a damaged store on a working disk."""
 POLL_S: Final = 1.0
 PROBE_BYTES: Final = 1024 * 1024
-ELSEWHERE: Final = _("Serve at another reader: this one cannot save what it sells, and what was paid before is safe.")
+ELSEWHERE: Final = _("Use another reader: this one cannot save sales. Earlier sales are safe.")
 UNFINISHED: Final = _(
-    "If the last order here was not green, do not serve it: what it may have taken off the wristband is given back "
-    "when this reader works again and the order is cancelled."
+    "If the last order did not turn green, do not serve it. Cancel it once this reader works again, to refund any "
+    "charge."
 )
 
 

@@ -69,15 +69,15 @@ def parse_command(
                 if (payment := handler.parse(words, partial(_parse_amount, currency=currency))) is not None:
                     return payment
             raise LocalError(
-                _("unknown command {line}: there are sale 6.50, cancel, void and help").format(line=repr(line))
+                _("unknown command {line}: type 'help' for a list").format(line=repr(line))
             )
 
 
 def _parse_amount(typed: list[str], currency: Currency, *, allow_zero: bool = False) -> int:
     if currency is NO_CURRENCY:
-        raise LocalError(_("this device has no venue document yet: connect it to another device first"))
+        raise LocalError(_("this device has no venue configuration yet: connect it to another device first"))
     if not typed:
-        raise LocalError(_("type the amount too, like {example}").format(example=currency.format(1250)[4:]))
+        raise LocalError(_("enter an amount, like {example}").format(example=currency.format(1250)[4:]))
     amount = currency.parse(" ".join(typed))
     if amount == 0 and not allow_zero:
         raise LocalError(_("the amount must be more than zero"))

@@ -99,7 +99,7 @@ class LineDisplay:
         self.show_waiting_order(state)
         for intent in state.torn_intents:
             order, number = lines.order_text(intent, self._venue.currency), wristband_number(intent.card)
-            text = f"unfinished: {order} on wristband {number}; whether it was charged shows when that is held here"
+            text = f"unfinished: {order} on wristband {number}; tap it here to find out whether it was charged"
             self._program.emit(
                 "unfinished", text, tap_id=intent.tap_id.hex(), wristband=number, amount_minor=intent.amount_minor
             )

@@ -51,7 +51,7 @@ ANOTHER_VIEWER: Final = 4409
 _LAUNCH: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><title>tapmesh</title>
 <meta http-equiv="refresh" content="0; url={address}">
-<p>This file opens the screen of a reader, and lets whoever has it sell there.</p></html>
+<p>This file opens a reader's screen. Anyone who has it can sell there.</p></html>
 """
 
 
@@ -116,7 +116,7 @@ async def open_loopback_endpoint(directory: Path, port: int) -> LoopbackEndpoint
     try:
         listeners, bound_port = await open_listeners(LOOPBACK, port, lambda text: log_to_stderr(f"screen: {text}"))
     except OSError as error:
-        problem = "is taken by another program" if error.errno == errno.EADDRINUSE else f"cannot be opened ({error})"
+        problem = "is in use by another program" if error.errno == errno.EADDRINUSE else f"cannot be opened ({error})"
         raise LocalError(
             f"port {port} for the screen {problem}; nothing was started. Choose another with --screen PORT"
         ) from error

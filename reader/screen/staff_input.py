@@ -178,7 +178,7 @@ class StaffInput:
             case NewOrder(operation=Operation.SALE) if (closed := self._fiscal.obstacle()) is not None:
                 return closed
             case NewOrder(operation=Operation.SALE) if self._register.cashiers.needs_sign_in(screen):
-                text = _("nobody is signed in here: {sign_in} and your PIN, then ring it up again")
+                text = _("nobody is signed in here: {sign_in} and enter your PIN, then enter the order again")
                 return text.format(sign_in=SIGN_IN)
             case Pay(method=method):
                 return HANDLERS[method].obstacle(self._abilities()) or None

@@ -39,7 +39,7 @@ class TouchQueue:
         if self._send.statistics().current_buffer_used < limit:
             self._send.send_nowait((request, screen, respond))
         else:
-            self._live.show_rejection(_("the reader is busy, and did not take that: touch it again"), screen)
+            self._live.show_rejection(_("the reader is busy: try again"), screen)
 
     async def run(self, handle: Callable[[str, Origin], Awaitable[None]]) -> None:
         """Serve until cancelled. `handle` executes a command, and returns once the checkout has processed it."""

@@ -86,7 +86,7 @@ class UnexpectedTapEvent(LocalError):
     """The event is not allowed in the current phase, which is a bug in the caller."""
 
 
-_CHARGE_UNKNOWN: Final = _("Whether this order was charged is not known: cancel it, and send the guest to the till.")
+_CHARGE_UNKNOWN: Final = _("Cancel, and send the guest to a till. It is not known whether this order was charged.")
 
 
 def _needs_confirmation(intent: Intent) -> bool:
@@ -294,8 +294,7 @@ def _check_storage(state: TapState, context: TapContext) -> TapRefusal | None:
     obstacle = context.storage_obstacle()
     if obstacle is None and len(state.open_intents) >= OPEN_INTENTS_MAX:
         obstacle = _(
-            "{count} taps of this reader are unresolved: their wristbands never came back. Nothing was charged. Show "
-            "this reader to whoever runs the venue before it sells on."
+            "Use another reader, and call a manager: this one has {count} unfinished payments. Nothing was charged."
         ).format(count=OPEN_INTENTS_MAX)
     if obstacle is None:
         return None
@@ -356,9 +355,9 @@ def _resume_torn_tap(state: TapState, intent: Intent, read: WristbandRead, conte
         case TornTapVerdict.SPENT_ELSEWHERE:
             refusal = TapRefusal(
                 DeclineReason.SPENT_ELSEWHERE,
-                _("This wristband was spent at another reader before this tap was finished."),
-                _("Please hold your wristband once more when asked."),
-                charge_status=_("Nothing was charged here: ring the order up again."),
+                _("Enter the order again: this wristband was used at another reader in the meantime."),
+                _("Please tap your wristband again when asked."),
+                charge_status=_("Nothing was charged here."),
             )
             return abort(state, Aborting(intent, AbortReason.SPENT_ELSEWHERE, refusal=refusal))
         case TornTapVerdict.NOT_WRITTEN:

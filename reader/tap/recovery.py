@@ -18,11 +18,10 @@ from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Confirm
 from reader.tap.state import TapState, Transition
 
 REFUND_CANCELLED: Final = _(
-    "this register's history has changed, so the refund was cancelled. Pay nothing out, and enter it again"
+    "do not pay out. Enter the refund again: this register has just recovered earlier sales"
 )
 ALREADY_FINISHED: Final = _(
-    "the order that was open at the restart had been finished before this register was restored. Charge nothing, and "
-    "hand nothing back"
+    "do not charge or refund anything: the open order was already completed before this register was restored"
 )
 
 

@@ -83,7 +83,7 @@ def _commit_unconfirmed(state: TapState, intent: Intent, context: TapContext) ->
 
 
 def _remedy(intent: Intent) -> str:
-    text = _("If that wristband is gone or replaced, 'reissue {number}' at a till moves the money.")
+    text = _("If that wristband is lost or was replaced, 'reissue {number}' at a till moves its balance.")
     return text.format(number=wristband_number(intent.card))
 
 

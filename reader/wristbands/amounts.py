@@ -22,8 +22,8 @@ def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusa
         case Operation.PAYOUT if record is not None and record.balance == 0:
             return TapRefusal(
                 DeclineReason.NOTHING_TO_PAY_OUT,
-                _("There is nothing left on this wristband: hand out nothing."),
-                _("There is nothing left on this wristband."),
+                _("Do not pay out: the balance is zero."),
+                _("Your balance is zero."),
                 charge_status="",
             )
         case Operation.PAYOUT:
@@ -47,7 +47,7 @@ def _recheck_reissue(basket: Basket, old: PresentedWristband) -> int | TapRefusa
         return basket.amount_minor
     return TapRefusal(
         DeclineReason.USED_SINCE,
-        _("That is the old wristband, and it shows later taps than were known here: start the reissue again."),
+        _("Start the replacement again: the old wristband shows newer transactions."),
         _("One moment, please."),
         charge_status=_("Nothing was changed."),
     )
@@ -58,16 +58,15 @@ def _correction(basket: Basket, current_record: bytes, balance_minor: int) -> in
         return TapRefusal(
             DeclineReason.USED_SINCE,
             _(
-                "This wristband has been used since its account was looked up: hold it here once without an order, "
-                "then {correct} again."
-            ).format(correct=type_or_touch("type 'correct'", _("Correct what it shows"))),
-            _("Please hold your wristband once more when asked."),
+                "Tap the wristband without an order, then {correct} again: its balance has changed."
+            ).format(correct=type_or_touch("type 'correct'", _("Sync balance"))),
+            _("Please tap your wristband again when asked."),
             charge_status=_("Nothing was changed."),
         )
     if basket.amount_minor <= balance_minor:
         return TapRefusal(
             DeclineReason.NOTHING_TO_CORRECT,
-            _("This wristband shows all that the venue's ledger has for it."),
-            _("Your wristband is right as it is."),
+            _("This wristband's balance is already up to date."),
+            _("Your balance is up to date."),
         )
     return basket.amount_minor - balance_minor

@@ -15,7 +15,7 @@ The first check that fails gives the reason:
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from mesh.core.currency import Currency
@@ -25,7 +25,7 @@ from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, WristbandRecord, decode_record, record_hash
-from mesh.messages import _, capitalise, join_with_word, message_of, sentences
+from mesh.messages import _, capitalise, message_of, sentences
 from mesh.views.wristbands.caps import ZERO_TOTALS, TillTotals, first_exceeded_cap
 from mesh.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
 from reader.card import (
@@ -99,6 +99,8 @@ class TapRefusal:
     """The online check to send now."""
     charge_status: str = NOT_CHARGED
     """The effect on the guest's money. Empty if `explanation` already covers it."""
+    detail: str = ""
+    """Evidence or advice for the operator. It goes to the log and to JSON, and is never shown on a screen."""
 
     @property
     def staff(self) -> str:
@@ -145,7 +147,7 @@ def authorise(
     if terms is None:
         return TapRefusal(
             DeclineReason.NO_VENUE_DOCUMENT,
-            _("This device has no venue document yet, so it knows no limits: connect it to another device first."),
+            _("Connect this reader to another device first: it has no venue configuration yet."),
             _("This bar is not ready yet. Nothing was charged."),
         )
     refusal = _check_role(tap, device) or check_wristband(presented, terms, name_of) or _check_tap_cap(tap, terms)
@@ -184,10 +186,10 @@ def _check_role(tap: TapRequest, device: AuthorisingDevice) -> TapRefusal | None
         return None
     return TapRefusal(
         DeclineReason.NOT_THIS_DEVICES_ROLE,
-        _("This device is not enrolled as a {role}, so its {operation} would not count.").format(
+        _("This {operation} is not allowed here: the device is not enrolled as a {role}.").format(
             role=needed.value, operation=OPERATIONS[tap.operation].name
         ),
-        _("Please ask at the till.") if needed is Role.TILL else _("Please ask at a bar."),
+        _("Please ask at a till.") if needed is Role.TILL else _("Please ask at a bar."),
     )
 
 
@@ -201,31 +203,27 @@ def _check_readable(presented: PresentedWristband, terms: VenueTerms) -> TapRefu
             return TapRefusal(
                 DeclineReason.SLOTS_DISAGREE,
                 _(
-                    "The two records on this wristband do not belong together: no reader writes them so. Send it to "
-                    "the till."
+                    "Send the guest to a till: the data on this wristband is damaged."
                 ),
             )
         case UnreadableWristband(unproven=None, version=version) if version == PACKED_VERSION:
             return TapRefusal(
                 DeclineReason.OVERWRITTEN,
                 _(
-                    "Neither record on this wristband is one of this event's: it is from another event, or a phone "
-                    "wrote over it. Send it to the till."
+                    "Send the guest to a till: this wristband is from another event, or was overwritten."
                 ),
             )
         case UnreadableWristband(unproven=None):
             return TapRefusal(
                 DeclineReason.UNREADABLE,
-                _("Neither record on this wristband can be read. Try once more, then send it to the till."),
+                _("Tap again, or send the guest to a till: this wristband cannot be read."),
             )
         case UnreadableWristband(unproven=record):
             assert record is not None
             return _check_origin(record, presented.card, terms) or TapRefusal(
                 DeclineReason.UNKNOWN_WRITER,
-                _(
-                    "This wristband was last written by a device not known here (key {key}). Connect this reader to "
-                    "the others, or send the guest to the till."
-                ).format(key=record.reader.hex()),
+                _("Send the guest to a till, or let this reader sync: the wristband was used at an unknown device."),
+                detail=f"last written with key {record.reader.hex()}",
             )
 
 
@@ -236,7 +234,7 @@ def _check_origin(record: WristbandRecord, card: bytes, terms: VenueTerms) -> Ta
     if record.card != card:
         return TapRefusal(
             DeclineReason.OTHER_CHIP,
-            _("The record on this wristband was made for another chip: it is a copy. Do not serve."),
+            _("Do not serve. This wristband is a copy."),
         )
     return None
 
@@ -247,68 +245,55 @@ def _check_standing(
     standing = presented.standing
     if standing is None:
         return None
+
+    def with_evidence(reason: DeclineReason, explanation: str, label: str, tap: TapRef) -> TapRefusal:
+        detail = f"{label}: {describe_tap(tap, terms.currency, name_of)}"
+        return TapRefusal(reason, explanation, taps=(tap,), detail=detail)
+
     if standing.replaced_by is not None:
-        return TapRefusal(
-            DeclineReason.REPLACED,
-            _(
-                "This wristband was replaced, and its money moved to another: {tap}. Do not serve; keep it for its "
-                "owner."
-            ).format(tap=describe_tap(standing.replaced_by, terms.currency, name_of)),
-            _("This wristband was replaced by another one. Please ask at the till."),
-            (standing.replaced_by,),
-        )
+        text = _("Do not serve. Keep this wristband for its owner: it has been replaced.")
+        refusal = with_evidence(DeclineReason.REPLACED, text, "balance moved", standing.replaced_by)
+        return replace(refusal, attendee=_("This wristband has been replaced. Please ask at a till."))
     if standing.status is WristbandStatus.HELD:
-        return _blocked(standing, terms, name_of)
+        return _blocked(presented.card, standing, terms, name_of)
     if standing.is_rejected_copy:
         return TapRefusal(
-            DeclineReason.COPY, _("This wristband is a copy: a manager has unblocked another one. Do not serve.")
+            DeclineReason.COPY, _("Do not serve. A manager has confirmed that this wristband is a copy.")
         )
     if standing.unvouched is not None:
         is_packed = isinstance(presented.view, ValidWristband) and presented.view.record.version == PACKED_VERSION
         problem = (
             _(
-                "This wristband may have been last written by {device}, which is out of service, and whether that "
-                "counts is not known here."
+                "This wristband may have been last used at {device}, which is out of service."
             )
             if is_packed
             else _(
-                "This wristband was last written by {device}, which is out of service, and whether that counts is not "
-                "known here."
+                "This wristband was last used at {device}, which is out of service."
             )
         )
-        advice = _("The guest is not at fault: connect this reader to the others, or send the guest to the till.")
-        return TapRefusal(DeclineReason.UNVOUCHED, sentences(problem.format(device=standing.unvouched), advice))
+        advice = _("Send the guest to a till, or let this reader sync.")
+        return TapRefusal(DeclineReason.UNVOUCHED, sentences(advice, problem.format(device=standing.unvouched)))
     if standing.consumed_by is not None:
-        tap = describe_tap(standing.consumed_by, terms.currency, name_of)
-        return TapRefusal(
-            DeclineReason.OLDER_STATE,
-            _(
-                "This wristband shows an older state: it was used since, {tap}. A copy, or it was rolled back: do not "
-                "serve."
-            ).format(tap=tap),
-            taps=(standing.consumed_by,),
-        )
+        text = _("Do not serve. Send the guest to a till: this wristband is out of date and may be a copy.")
+        return with_evidence(DeclineReason.OLDER_STATE, text, "it shows an older state than the tap", standing.consumed_by)
     if standing.sibling is not None:
-        tap = describe_tap(standing.sibling, terms.currency, name_of)
-        return TapRefusal(
-            DeclineReason.COPY,
-            _(
-                "There is a copy of this wristband: the state before this one was also used, {tap}. Do not serve."
-            ).format(tap=tap),
-            taps=(standing.sibling,),
-        )
+        text = _("Do not serve. Send the guest to a till: this wristband was copied.")
+        return with_evidence(DeclineReason.COPY, text, "its previous state was also used", standing.sibling)
     return None
 
 
-def _blocked(standing: WristbandStanding, terms: VenueTerms, name_of: Callable[[bytes], str]) -> TapRefusal:
+def _blocked(
+    card: bytes, standing: WristbandStanding, terms: VenueTerms, name_of: Callable[[bytes], str]
+) -> TapRefusal:
     taps = tuple(tap for conflict in standing.conflicts for tap in conflict.taps)
-    spends = join_with_word(_("and"), (describe_tap(tap, terms.currency, name_of) for tap in taps))
+    detail = "double spend: " + " and ".join(describe_tap(tap, terms.currency, name_of) for tap in taps)
     if standing.at_risk_minor:
-        text = _("This wristband is held: one state of it was spent twice, {spends}; {amount} at risk. Do not serve.")
-    else:
-        text = _("Do not serve. Send the guest to a till: this wristband is blocked after a double spend, {spends}.")
-    amount = terms.currency.format(standing.at_risk_minor)
-    return TapRefusal(DeclineReason.HELD, text.format(spends=spends, amount=amount), taps=taps)
+        detail += f"; {terms.currency.format(standing.at_risk_minor)} at risk"
+    if any(conflict.card == card for conflict in standing.conflicts):
+        text = _("Do not serve. Send the guest to a till: this wristband is blocked because it was copied.")
+    else:  # Its balance came from a wristband that was replaced twice.
+        text = _("Do not serve. Send the guest to a till: this wristband is blocked.")
+    return TapRefusal(DeclineReason.HELD, text, taps=taps, detail=detail)
 
 
 def _check_tap_cap(tap: TapRequest, terms: VenueTerms) -> TapRefusal | None:
@@ -317,10 +302,10 @@ def _check_tap_cap(tap: TapRequest, terms: VenueTerms) -> TapRefusal | None:
     cap = terms.currency.format(terms.per_tap_cap_minor)
     return TapRefusal(
         DeclineReason.OVER_CAP,
-        _("One tap takes at most {cap}, this order is {amount}: ring it up in parts.").format(
+        _("Split the payment: {amount} is above the limit of {cap} per tap.").format(
             cap=cap, amount=terms.currency.format(tap.amount_minor)
         ),
-        _("One tap takes at most {cap}.").format(cap=cap),
+        _("The limit is {cap} per tap.").format(cap=cap),
     )
 
 
@@ -333,17 +318,16 @@ def _apply_amount(
     if current is None and tap.operation not in CREDITS:
         return TapRefusal(
             DeclineReason.NO_BALANCE_YET,
-            _("There is nothing on this wristband yet: it must be topped up first."),
+            _("Top up this wristband first: it has no balance yet."),
             _("Please top up your wristband first."),
         )
     if current is not None and tap.operation is Operation.ISSUE:
         return TapRefusal(
             DeclineReason.ISSUED_ALREADY,
             _(
-                "This wristband is in use already, with {amount} on it: only a new one is issued. To put money on this "
-                "one, top it up."
+                "Use a new wristband, or top this one up: it is already in use and has {amount}."
             ).format(amount=terms.currency.format(current.balance)),
-            _("This wristband is in use already. Nothing was changed on it."),
+            _("This wristband is already in use. It was not changed."),
         )
     return next_record(
         current,
@@ -384,7 +368,7 @@ def _check_till_caps(
     if cap is None:
         return None
     text = decline_text.above_cap(cap, tap.operation, tap.amount_minor, totals, caps, terms.currency)
-    return TapRefusal(DeclineReason.OVER_TILL_CAP, text.staff, text.attendee)
+    return TapRefusal(DeclineReason.OVER_TILL_CAP, text.staff, text.attendee, detail=text.detail)
 
 
 def _check_offline_limits(
@@ -419,7 +403,7 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
     if (old := decode_record(tap.about).card) == presented.card:
         return None
     if presented.settlement.has_other_history:
-        advice = _("This wristband shows more than its account has. Reissue onto a new wristband instead.")
+        advice = _("Use a new wristband instead: this one shows more than its account has.")
         return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
     if tap.amount_minor <= terms.limits.ceiling_minor:
         return None
@@ -443,7 +427,7 @@ def _check_approved_amount(
         text = decline_text.reserved_elsewhere(terms.currency.format(settlement.reserved_minor))
     else:
         text = decline_text.above_ledger_balance(tap.operation, terms.currency.format(approved_minor))
-    return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee)
+    return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee, detail=text.detail)
 
 
 def _can_check_online(current: WristbandRecord, settlement: SettlementStatus) -> bool:
@@ -470,9 +454,7 @@ def _require_online_check(tap: TapRequest, settlement: SettlementStatus, request
 
 def describe_tap(tap: TapRef, currency: Currency, name_of: Callable[[bytes], str]) -> str:
     """Describe a tap by its amount, its device and its position in that device's log."""
-    return _("{amount} at {device} (entry {seq})").format(
-        amount=currency.format(tap.amount_minor), device=name_of(tap.log_id), seq=tap.seq
-    )
+    return f"{currency.format(tap.amount_minor)} at {name_of(tap.log_id)} (entry {tap.seq})"
 
 
 def _refusal_for(reason: DeclineReason, error: Exception, attendee: str = "") -> TapRefusal:

@@ -1,4 +1,4 @@
-"""Decline messages for till caps and online checks. They call the settlement service "the venue's office"."""
+"""Decline messages for till caps and online checks. Staff are told what to do, and then one reason."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ from mesh.messages import _, sentences
 from mesh.views.wristbands.caps import TillCap, TillTotals
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 
-GO_TO_TILL: Final = _("This wristband needs a check. The staff of a till can help you.")
+GO_TO_TILL: Final = _("Please take your wristband to a till for help.")
 
 
 @dataclass(frozen=True, slots=True)
 class DeclineText:
     staff: str
     attendee: str
+    detail: str = ""
+    """Advice for the operator, which only the log shows."""
 
 
 _OPTIONS: Final = {
@@ -37,63 +39,60 @@ def above_cap(
     """Explain an exceeded till cap. `totals` are the till's totals for the period, before this tap."""
     match cap:
         case TillCap.TOP_UP:
-            staff = _("A till puts at most {cap} on a wristband in one tap, and this is {amount}: ring it up in parts.")
+            staff = _("Enter a smaller amount: {amount} is above the top-up limit of {cap}.")
             if operation is Operation.REISSUE:  # An account cannot be moved in parts.
                 staff = _(
-                    "A till puts at most {cap} on a wristband in one tap, and this is {amount}: send the guest to the "
-                    "venue's office."
+                    "Send the guest to the office: {amount} is above the top-up limit of {cap}."
                 )
-            attendee = _("A till puts at most {cap} on a wristband at once.")
+            attendee = _("The top-up limit is {cap}.")
         case TillCap.PAYOUT:
             staff = _(
-                "A till pays out at most {cap} in one tap, and this wristband has {amount}. Hand nothing out, and send "
-                "the guest to the venue's office."
+                "Do not pay out. Send the guest to the office: {amount} is above the payout limit of {cap}."
             )
-            attendee = _("A till pays out at most {cap}. Please ask at the venue's office.")
+            attendee = _("The payout limit is {cap}. Please ask at the office.")
         case TillCap.TILL_TOP_UPS:
             staff = _(
-                "One till puts at most {cap} on wristbands in a period, and this one has {remaining} left. Take no "
-                "more money than that, and send the guest to another till."
+                "Send the guest to another till: this one has {remaining} left of its {cap} top-up limit."
             )
-            attendee = _("This till cannot top up that much any more. Please go to another till.")
+            attendee = _("This till has reached its top-up limit. Please go to another till.")
         case TillCap.TILL_PAYOUTS:
             staff = _(
-                "One till pays out at most {cap} in a period, and this one has {remaining} left. Hand nothing out, and "
-                "send the guest to another till."
+                "Do not pay out. Send the guest to another till: this one has {remaining} left of its {cap} payout "
+                "limit."
             )
-            attendee = _("This till cannot pay out that much any more. Please go to another till.")
+            attendee = _("This till has reached its payout limit. Please go to another till.")
         case _:
             assert_never(cap)
     cap_minor: int = getattr(caps, cap.value)
     amounts = {"cap": cap_minor, "amount": amount_minor, "remaining": max(0, cap_minor - getattr(totals, cap.value))}
     values = {name: currency.format(minor) for name, minor in amounts.items()}
-    remedy = _("The venue's office can raise that with 'tapmesh venue limits {option}'.").format(option=_OPTIONS[cap])
-    return DeclineText(sentences(staff.format(**values), remedy), attendee.format(**values))
+    remedy = f"the office can raise the limit with 'tapmesh venue limits {_OPTIONS[cap]}'"
+    return DeclineText(staff.format(**values), attendee.format(**values), remedy)
 
 
 _LIMITS: Final[Mapping[Limit, str]] = {
-    Limit.CEILING: _("This wristband has spent as much as it may without the venue's office"),
-    Limit.TAPS: _("This wristband was used as often as it may be without the venue's office"),
-    Limit.PERIOD: _("The venue's office has not heard of this wristband for too long"),
-    Limit.VELOCITY: _("This wristband was used many times within a few minutes"),
+    Limit.CEILING: _("This wristband has reached its offline spending limit"),
+    Limit.TAPS: _("This wristband has reached its limit of offline payments"),
+    Limit.PERIOD: _("This wristband has been offline for too long"),
+    Limit.VELOCITY: _("This wristband was used too often in a few minutes"),
 }
 _CEILINGS: Final[Mapping[Operation, str]] = {
-    Operation.TOP_UP: _("This wristband has more on it than it may spend without the venue's office"),
-    Operation.PAYOUT: _("This wristband has more on it than this till may pay out without the venue's office"),
-    Operation.REISSUE: _("The old wristband has more on it than this till may move without the venue's office"),
+    Operation.TOP_UP: _("The balance would be above the offline spending limit"),
+    Operation.PAYOUT: _("This payout needs an online check"),
+    Operation.REISSUE: _("This transfer needs an online check"),
 }
 """Variants of the `Limit.CEILING` text for operations other than a sale."""
 
 
 _VERDICTS: Final[Mapping[CheckVerdict, str]] = {
-    CheckVerdict.HELD: _("The venue's office says no: one state of this wristband was spent twice."),
+    CheckVerdict.HELD: _("This wristband is blocked because it was copied."),
     CheckVerdict.SPENT: _(
-        "The venue's office says no: this wristband was used since: it is a copy, or was put back to an older state."
+        "This wristband is out of date and may be a copy."
     ),
     CheckVerdict.OVERDRAWN: _(
-        "The venue's office says no: more was spent with this wristband than was ever put on it."
+        "This wristband's account is overdrawn."
     ),
-    CheckVerdict.NOT_COUNTED: _("The venue's office says no: the last tap on this wristband does not count."),
+    CheckVerdict.NOT_COUNTED: _("This wristband's last transaction is not valid."),
 }
 
 
@@ -106,48 +105,44 @@ class _OfflineAdvice:
 
 
 _SALE: Final = _OfflineAdvice(
-    staff=_("Try again when the network is back, or take another payment."),
+    staff=_("Take another payment, or try again later."),
     attendee=_(
-        "Your wristband needs a check, and there is no network for it here. Please pay in another way, or at a bar "
-        "that has a network."
+        "Your wristband cannot be checked right now. Please pay another way, or try another bar."
     ),
-    unknown=_("Take another payment, and send the guest to the venue's office."),
+    unknown=_("Take another payment, and send the guest to the office."),
 )
 _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
     Operation.TOP_UP: _OfflineAdvice(
         staff=_(
-            "What is topped up now could not be spent here, so take no money. Top it up at a till that has a network, "
-            "or here when the network is back."
+            "Take no money. Send the guest to a till that is online."
         ),
         attendee=_(
-            "Your wristband was not topped up: without a network you could not spend it here. Please keep your money."
+            "Your wristband was not topped up. Please keep your money and try another till."
         ),
         unknown=_(
-            "What is topped up now could not be spent, so take no money, and send the guest to the venue's office."
+            "Take no money. Send the guest to the office."
         ),
     ),
     Operation.PAYOUT: _OfflineAdvice(
         staff=_(
-            "Hand nothing out. Hold the wristband here again when the network is back, or send the guest to the "
-            "venue's office."
+            "Do not pay out. Try again later, or send the guest to the office."
         ),
         attendee=_(
-            "Your wristband needs a check before it is paid out, and there is no network for it here. Please come back "
-            "later, or ask at the venue's office."
+            "Your wristband cannot be checked right now. Please come back later, or ask at the office."
         ),
-        unknown=_("Hand nothing out, and send the guest to the venue's office."),
+        unknown=_("Do not pay out. Send the guest to the office."),
     ),
     Operation.REISSUE: _OfflineAdvice(
-        staff=_("Reissue it at a till that is online, or here when the network is back."),
+        staff=_("Try again later, or send the guest to a till that is online."),
         attendee=_("Your balance cannot be moved while this till is offline. Please go to another till."),
-        unknown=_("Send the guest to the venue's office."),
+        unknown=_("Send the guest to the office."),
     ),
 }
 
 
 def check_pending(operation: Operation, limit: Limit) -> DeclineText:
     return DeclineText(
-        _("{limit}, so the office is asked: hold the same wristband again in a moment.").format(
+        _("Tap the same wristband again in a moment. {limit}.").format(
             limit=_limit_text(operation, limit)
         ),
         _("One moment, please: your wristband is being checked."),
@@ -158,53 +153,52 @@ def check_unanswered(operation: Operation, limit: Limit, settlement: SettlementS
     advice = _UNANSWERED.get(operation, _SALE)
     action, attendee = advice.staff, advice.attendee
     if settlement.check_state is OnlineCheckState.UNKNOWN_THERE:
-        problem = _("{limit}, and the office has not heard of all that was done with it: a till or a bar is missing.")
+        problem = _("{limit}, and some of its transactions have not synced.")
         action = advice.unknown
-        attendee = _("The venue's office has not heard of all that was done with your wristband. Please ask there.")
+        attendee = _("Some of your transactions have not synced yet. Please ask at the office.")
     elif settlement.is_reachable:
-        problem = _("{limit}, and the office has not answered.")
+        problem = _("{limit}, and the server has not responded.")
     else:
-        problem = _("{limit}, and the office cannot be reached now.")
-    reserved = _("Money on it is reserved for an order at another reader.") if settlement.reserved_minor else ""
-    return DeclineText(sentences(problem.format(limit=_limit_text(operation, limit)), reserved, action), attendee)
+        problem = _("{limit}, and there is no connection.")
+    reason = problem.format(limit=_limit_text(operation, limit))
+    if settlement.reserved_minor:
+        reason = _("Another reader has reserved part of its balance.")
+    return DeclineText(sentences(action, reason), attendee)
 
 
 def check_refused(operation: Operation, verdict: CheckVerdict) -> DeclineText:
-    if operation is Operation.SALE:
-        return DeclineText(sentences(_VERDICTS[verdict], _("Do not serve; send the guest to the till.")), GO_TO_TILL)
-    action = _("Do not serve; take no money and hand nothing out.")
-    return DeclineText(sentences(_VERDICTS[verdict], action), GO_TO_TILL)
+    is_sale = operation is Operation.SALE
+    action = _("Do not serve. Send the guest to a till.") if is_sale else _("Do not take or pay out any money.")
+    return DeclineText(sentences(action, _VERDICTS[verdict]), GO_TO_TILL)
 
 
 def above_ledger_balance(operation: Operation, balance: str) -> DeclineText:
     """Explain that the service approved only `balance`, which is less than the tap's amount."""
     if operation is Operation.REISSUE:
-        staff = _("The ledger has only {balance} for the old wristband. Let this till sync, then reissue again.")
-        attendee = _("The venue's ledger has {balance} for your wristband. One moment, please.")
+        staff = _("Let this till sync, then try again: the old wristband's account has only {balance}.")
+        attendee = _("Your account balance is {balance}. One moment, please.")
     elif operation is Operation.PAYOUT:
         staff = _(
-            "The venue's books have {balance} for this wristband, less than is on it. Hand nothing out, and send the "
-            "guest to the venue's office."
+            "Do not pay out. Send the guest to the office: this wristband's account has only {balance}."
         )
         attendee = _(
-            "The venue's books have {balance} for your wristband, less than is on it. Please ask at the venue's office."
+            "Your account balance is only {balance}. Please ask at the office."
         )
     else:
         staff = _(
-            "The venue's books have {balance} for this wristband, less than this order: take a smaller order, or send "
-            "the guest to the till."
+            "Reduce the order, or send the guest to a till: this wristband's account has only {balance}."
         )
-        attendee = _("The venue's books have {balance} for your wristband. If that is wrong, please ask at the till.")
+        attendee = _("Your account balance is {balance}. If that is wrong, please ask at a till.")
     return DeclineText(staff.format(balance=balance), attendee.format(balance=balance))
 
 
 def reserved_elsewhere(reserved: str) -> DeclineText:
     staff = _(
-        "{amount} of this wristband's balance is reserved for an unfinished order. Try again once that order is "
-        "cancelled, or ask a manager: see 'tapmesh venue approvals'."
+        "Try again later, or ask a manager: {amount} of the balance is reserved for an unfinished order."
     )
-    attendee = _("{amount} of your balance is reserved for an unfinished order. Please ask at the venue's office.")
-    return DeclineText(staff.format(amount=reserved), attendee.format(amount=reserved))
+    attendee = _("{amount} of your balance is reserved for an unfinished order. Please ask at the office.")
+    remedy = "a manager can release it: see 'tapmesh venue approvals'"
+    return DeclineText(staff.format(amount=reserved), attendee.format(amount=reserved), remedy)
 
 
 def _limit_text(operation: Operation, limit: Limit) -> str:

@@ -23,7 +23,7 @@ LABEL_WIDTH: Final = 20
 """A longer label, such as a translation, extends into the first column if that has room, or gets its own line."""
 DISCOUNT_LABELS: Final[Mapping[DiscountReason, str]] = {
     DiscountReason.STAFF: _("Staff"),
-    DiscountReason.GIFT: _("Gifts"),
+    DiscountReason.GIFT: _("On the house"),
     DiscountReason.ARTIST: _("Artists"),
     DiscountReason.SPILLED: _("Spilled"),
 }
@@ -65,7 +65,7 @@ def z_report_lines(
 
 
 def z_report_title(day: BusinessDay) -> str:
-    return f"Z {day.z}" if day.is_closed else _("X: the day goes on")
+    return f"Z {day.z}" if day.is_closed else _("X report (interim)")
 
 
 def z_report_sections(
@@ -107,35 +107,35 @@ class _Sections:
 
     def turnover(self) -> Iterator[ReportRow]:
         day, translate = self.day, self.translate
-        yield _row(*map(translate, (_("TURNOVER"), _("incl. VAT"), _("net"), _("VAT"))))
+        yield _row(*map(translate, (_("SALES"), _("incl. VAT"), _("net"), _("VAT"))))
         for rate, amount in _rates_descending(day):
             cells = amount_cells(SalesTotal(0, amount.gross_minor, amount.net_minor), self.currency)
             yield _row(_rate_label(rate, translate), *filter(None, cells))
-        yield _row(" " + translate(_("Sum")), *filter(None, amount_cells(day.turnover, self.currency)))
+        yield _row(" " + translate(_("Total")), *filter(None, amount_cells(day.turnover, self.currency)))
         if day.out or day.back or day.deposits_minor:
-            cups = _("{out} out, {back} back").format(out=day.out, back=day.back)
+            cups = _("{out} sold, {back} returned").format(out=day.out, back=day.back)
             yield ReportRow(translate(_("Deposits")), (self._money(day.deposits_minor), ""), translate(cups))
         yield from self._amounts((_("Tips"), day.tips_minor), indent="")
-        yield from self._amounts((_("With VAT, see above"), -day.taxed_extras_minor))
+        yield from self._amounts((_("Included in sales"), -day.taxed_extras_minor))
         yield _row(translate(_("RECEIPTS")), self._money(day.sold_minor), str(day.receipts))
         yield from self._amounts((_("Of which refunds"), -day.refunds_minor))
 
     def payments(self) -> Iterator[ReportRow]:
-        yield self._text(_("PAID BY"))
+        yield self._text(_("PAYMENTS"))
         for method, name in PAYMENT_LABELS.items():
             total = self.day.tenders.get(method)
             if total is not None and (total.in_minor or total.back_minor):
-                both = _("{received} in, {refunded} back").format(
+                both = _("{received} in, {refunded} out").format(
                     received=self._money(total.in_minor), refunded=self._money(total.back_minor)
                 )
                 remark = f" {self.translate(both)}" if total.back_minor else ""
                 yield replace(self._amount(name, total.in_minor - total.back_minor), remark=remark)
-        yield self._amount(_("Sum"), self.day.sold_minor)
+        yield self._amount(_("Total"), self.day.sold_minor)
 
     def discounts(self) -> Iterator[ReportRow]:
         discounts = sorted(item for item in self.day.reduced.items() if item[1].quantity)
         if discounts:
-            yield self._text(_("NOT PAID IN FULL"))
+            yield self._text(_("DISCOUNTS"))
         for reason, total in discounts:
             label = self.translate(DISCOUNT_LABELS.get(reason, reason.name))
             yield _row(f" {label}", self._money(total.minor), str(total.quantity))
@@ -153,33 +153,33 @@ class _Sections:
         cashiers = _active_cashiers(self.day)
         if not {*cashiers} - {0}:
             return
-        yield self._text(_("SOLD BY"))
+        yield self._text(_("CASHIERS"))
         for number, total in cashiers.items():
-            name = self.heading.name_of(number) or self.translate(_("Nobody"))
+            name = self.heading.name_of(number) or self.translate(_("Not signed in"))
             yield _row(f" {name[:18]}", self._money(total.minor), str(total.receipts))
             yield from self._amounts(
                 (_("Of which refunds"), -total.refunds_minor),
                 (_("Wristband refunds"), -total.credits_minor),
                 (_("Top-ups"), total.top_ups_minor),
-                (_("Paid out"), -total.paid_out_minor),
+                (_("Payouts"), -total.paid_out_minor),
                 indent="  ",
             )
 
     def drawer(self) -> Iterator[ReportRow]:
         drawer, cash = self.day.drawer, self.day.tenders[PaymentMethod.CASH]
-        yield self._text(_("DRAWER"))
+        yield self._text(_("CASH DRAWER"))
         yield self._amount(_("Float"), drawer.float_minor)
         yield from self._amounts(
             (_("Cash sales"), cash.in_minor),
-            (_("Cash back"), -cash.back_minor),
+            (_("Cash refunds"), -cash.back_minor),
             (_("Top-ups"), drawer.top_ups_minor),
-            (_("Paid out"), -drawer.paid_out_minor),
+            (_("Payouts"), -drawer.paid_out_minor),
             (_("Rounding"), drawer.rounding_minor),
             (_("Before the float"), -drawer.before_float_minor),
-            (_("Put in"), drawer.put_in_minor),
+            (_("Cash in"), drawer.put_in_minor),
         )
         for amount, note in drawer.taken_out:
-            yield _row(" " + (printable(note) or self.translate(_("Taken out")))[:18], self._money(-amount))
+            yield _row(" " + (printable(note) or self.translate(_("Cash out")))[:18], self._money(-amount))
         if drawer.counted_minor is not None:
             yield self._amount(_("Expected"), self.day.expected_minor)
             yield self._amount(_("Counted"), drawer.counted_minor)
@@ -190,16 +190,16 @@ class _Sections:
         if drawer.opening_difference_minor is not None:
             yield self._text(_("CASH MOVED BEFORE THE FLOAT"))
             yield self._amount(_("Previous count"), drawer.carried_minor)
-            yield self._amount(_("Moved since"), drawer.before_float_minor)
+            yield self._amount(_("Movements since"), drawer.before_float_minor)
             yield self._amount(_("Float"), drawer.float_minor)
             yield self._amount(_("Opening difference"), drawer.opening_difference_minor)
 
     def running_totals(self) -> Iterator[ReportRow]:
         if not self.day.is_closed:
             return
-        yield _row(self.translate(_("TOTAL SINCE THE FIRST")), "", self.translate(_("absolute")))
-        rows = zip((_("before"), _("after")), _perpetual_totals(self.day, self.heading), strict=True)
-        for label, totals in (*rows, (_("Of which replaced registers, as known here"), self.heading.carried)):
+        yield _row(self.translate(_("GRAND TOTAL")), "", self.translate(_("absolute")))
+        rows = zip((_("Opening"), _("Closing")), _perpetual_totals(self.day, self.heading), strict=True)
+        for label, totals in (*rows, (_("Of which earlier registers (synced)"), self.heading.carried)):
             if totals is not None:
                 yield _row(" " + self.translate(label), *map(self._money, astuple(totals)))
 
@@ -260,7 +260,7 @@ def _rates_descending(day: BusinessDay) -> list[tuple[int | None, VatTotal]]:
 
 
 def _rate_label(rate: int | None, translate: Callable[[str], str]) -> str:
-    return " " + translate(_("no VAT stated")) if rate is None else f" {rate / 100:g} %"
+    return " " + translate(_("No VAT rate")) if rate is None else f" {rate / 100:g} %"
 
 
 def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:

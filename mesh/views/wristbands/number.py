@@ -32,22 +32,21 @@ def find_wristband(number: str, cards: Iterable[bytes]) -> bytes:
     if len(digits) < DIGITS or set(digits) - set("0123456789abcdef"):
         raise NoSuchWristband(
             _(
-                "{number} is no wristband's number: it looks like 3f9a-77c2, and every reader shows it when a "
-                "wristband is held to it without an order. Nothing was changed"
+                "{number} is not a wristband number, such as 3f9a-77c2. Tap a wristband without an order to see its "
+                "number. Nothing was changed"
             ).format(number=repr(number))
         )
     matches = [card for card in cards if card.hex().startswith(digits)]
     if not matches:
         raise NoSuchWristband(
             _(
-                "no wristband {number} is known here: check the number, or let this till meet the others. "
-                "Nothing was changed"
+                "wristband {number} was not found: check the number, or let this device sync. Nothing was changed"
             ).format(number=number)
         )
     if len(matches) > 1:
         numbers = ", ".join(sorted(card.hex() for card in matches))
         raise NoSuchWristband(
-            _("{number} is the beginning of several wristbands: give all digits of one, {numbers}").format(
+            _("{number} matches several wristbands. Enter one in full: {numbers}").format(
                 number=number, numbers=numbers
             )
         )

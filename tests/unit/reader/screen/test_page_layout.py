@@ -34,11 +34,11 @@ SIZES: Final = ((800, 480), (1024, 600), (1280, 800), (768, 1024), (360, 640))
 SELLS: Final = (Choice.SALE, Choice.TOP_UP, Choice.REFUND, Choice.VOID)
 WAYS: Final = ("cash", "card", "part", Choice.CANCEL)
 ASKED: Final = capitalise(
-    _("the {order} was charged, the wristband used since. Were the goods handed out?").format(
+    _("the {order} was charged earlier. Was the guest served?").format(
         order=_("sale of {amount}").format(amount="EUR 6.50")
     )
 )
-LEFT: Final = _("{amount} on your wristband.").format(amount="EUR 14.50")
+LEFT: Final = _("Your balance: {amount}").format(amount="EUR 14.50")
 SERVE: Final = _("Serve {items}.").format(items="2 Beer 0.4, 1 Fries")
 LOCKED: Final = sentences(
     _("Do not serve."),
@@ -46,19 +46,19 @@ LOCKED: Final = sentences(
     "This wristband is locked, because a copy of it was used: EUR 1.00 at Forest "
     "bar at 21:40, EUR 2.00 at Beach bar at 21:52.",
 )
-PAID: Final = _("{payments} paid.").format(payments="EUR 6.50")
+PAID: Final = _("Paid so far: {payments}.").format(payments="EUR 6.50")
 NUMBER: Final = _("Wristband {number}").format(number="3f9a-77c2")
 RECEIPT: Final = _("RECEIPT {number}").format(number=412)
 LINES: Final = (("22:31", "Forest bar", "−6.50", "14.50"), ("", "Lakeside terrace", "−5.50", "21.00")) * 2
 PANELS: Final = (
-    Panel(Light.PLAIN, _("READY"), "", _("Hold your wristband to the reader to see what is on it."), "", SELLS),
-    Panel(Light.PLAIN, _("TO PAY"), "EUR 122.50", _("Hold your wristband to the reader."), "2 Beer 0.4, 1 Fries", WAYS),
+    Panel(Light.PLAIN, _("READY"), "", _("Tap your wristband to see your balance."), "", SELLS),
+    Panel(Light.PLAIN, _("TO PAY"), "EUR 122.50", _("Tap your wristband."), "2 Beer 0.4, 1 Fries", WAYS),
     Panel(Light.GREEN, _("PAID"), "EUR 122.50", LEFT, SERVE, SELLS),
     Panel(Light.RED, _("DECLINED"), "EUR 18.50", _("Nothing was charged."), LOCKED, (*WAYS, "wristband", *SELLS)),
     Panel(Light.PLAIN, _("STILL TO PAY"), "EUR 12.00", "Another wristband.", PAID, WAYS, progress=(650, 1850)),
     Panel(Light.AMBER, _("SERVED?"), "EUR 6.50", _("One moment, please."), ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
     Panel(Light.PLAIN, _("BALANCE"), "EUR 14.50", "On your wristband.", NUMBER, SELLS, table=LINES),
-    Panel(Light.PLAIN, RECEIPT, "", _("Scan it to take it with you."), "", SELLS, qr=qr_svg("x" * 400)),
+    Panel(Light.PLAIN, RECEIPT, "", _("Scan the code for your receipt."), "", SELLS, qr=qr_svg("x" * 400)),
 )
 
 
