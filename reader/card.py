@@ -304,7 +304,9 @@ def check_capacity(record: WristbandRecord, currency: Currency) -> None:
     if max(record.balance, record.offline_spent) > PACKED_AMOUNT_MINOR_MAX:
         maximum = currency.format(PACKED_AMOUNT_MINOR_MAX)
         raise BalanceTooHigh(
-            _("enter a smaller amount: the limit for this type of wristband is {amount}. Nothing was charged.").format(amount=maximum)
+            _("enter a smaller amount: the limit for this type of wristband is {amount}. Nothing was charged.").format(
+                amount=maximum
+            )
         )
     if record.seq > PACKED_SEQ_MAX:
         raise CardWornOut(_("replace this wristband at a till: it is worn out. Nothing was charged."))

@@ -51,7 +51,7 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
 @click.option(
     "--cash-rounding",
     "rounding",
-    help="Smallest coin, to which cash payments are rounded, for example 0.05; or 'none' [default: as is usual for "
+    help="Smallest coin, to which cash payments are rounded, for example 0.05; or 'none' [default: depends on "
     "the currency].",
 )
 @click.option("--card-terminal", type=CardTerminalType(), help="Bank card terminal: its address, or 'by hand'.")

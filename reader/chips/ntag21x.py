@@ -121,16 +121,18 @@ class Ntag21xChip:
         version = version[:MINOR_VERSION] + bytes(1) + version[MINOR_VERSION + 1 :]
         layout = VERSIONS.get(version)
         if layout is None:
-            description = UNSUPPORTED_CHIPS.get(
-                version, _("of an unknown type, possibly a counterfeit NTAG213")
-            )
+            description = UNSUPPORTED_CHIPS.get(version, _("of an unknown type, possibly a counterfeit NTAG213"))
             raise ChipRefused(_("this wristband cannot be used: its chip is {chip}").format(chip=description))
         self._layout = layout
         return ChipIdentity(self._uid, b"")
 
     def enter(self, card: WristbandContext | None) -> None:
         if card is None:
-            raise ChipRefused(_("connect this reader to another device first: it needs the venue configuration to read this wristband"))
+            raise ChipRefused(
+                _(
+                    "connect this reader to another device first: it needs the venue configuration to read this wristband"
+                )
+            )
         if card.mac_key is None:
             raise ChipRefused(
                 _(
@@ -180,11 +182,7 @@ class Ntag21xChip:
 
     def _authenticate(self) -> None:
         if self._transceive(bytes([PWD_AUTH]) + self._password) != self._password_ack:
-            raise ChipRefused(
-                _(
-                    "this wristband is from another event, or is a copy: its password does not match"
-                )
-            )
+            raise ChipRefused(_("this wristband is from another event, or is a copy: its password does not match"))
         self._is_authenticated = True
 
     def _read(self, first: int, last: int) -> bytes:

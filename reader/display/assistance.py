@@ -89,9 +89,9 @@ def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: C
     purchases = join(
         "; ", (join(": ", (str(index), describe_side(side, currency))) for index, side in enumerate(sides, 1))
     )
-    return _(
-        "It was copied. To dispute one of these, type 'reissue {number} not' and its number: {purchases}"
-    ).format(number=number, purchases=purchases)
+    return _("It was copied. To dispute one of these, type 'reissue {number} not' and its number: {purchases}").format(
+        number=number, purchases=purchases
+    )
 
 
 def describe_side(side: Sequence[AccountLine], currency: Currency) -> str:

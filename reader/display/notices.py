@@ -34,9 +34,7 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("Please remove your wristband."),
     ),
     TapNotice.WAITED_TOO_LONG: NoticeStyle(
-        _(
-            "{order} timed out. If the guest is still here, enter it again. Nothing was charged."
-        ),
+        _("{order} timed out. If the guest is still here, enter it again. Nothing was charged."),
         _("TIMED OUT"),
         NOT_CHARGED,
         light=Light.PLAIN,
@@ -69,17 +67,13 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("{order} was interrupted: tap the same wristband again, or cancel. It will not be charged twice.")
     ),
     TapNotice.ANOTHER_WRISTBAND: NoticeStyle(
-        _(
-            "Tap the first wristband again, or cancel: the {order} is not finished. Nothing was charged to this one."
-        ),
+        _("Tap the first wristband again, or cancel: the {order} is not finished. Nothing was charged to this one."),
         _("WRONG WRISTBAND"),
         _("Nothing was charged to this wristband."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CANNOT_FOLLOW: NoticeStyle(
-        _(
-            "Cancel, and send the guest to a till. It is not known whether the {order} was charged."
-        ),
+        _("Cancel, and send the guest to a till. It is not known whether the {order} was charged."),
         _("ASK AT A TILL"),
         _("Please ask for help at a till."),
         sound=Sound.DECLINED,
@@ -95,15 +89,11 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     ),
     TapNotice.PAID_SEEN: NoticeStyle(_("{order}: done."), _("DONE"), light=Light.PLAIN),
     TapNotice.ASK_SERVED: NoticeStyle(
-        _(
-            "{order} was charged earlier. Was the guest served? Type 'served' or 'not-served'."
-        ),
+        _("{order} was charged earlier. Was the guest served? Type 'served' or 'not-served'."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CHECK_NEEDED: NoticeStyle(
-        _(
-            "{order}: tap the SAME wristband again in a moment. An online check is in progress. Nothing was charged."
-        ),
+        _("{order}: tap the SAME wristband again in a moment. An online check is in progress. Nothing was charged."),
         _("ONE MOMENT"),
         _("Your wristband is being checked. Nothing was charged."),
     ),
@@ -114,9 +104,7 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CHECK_UNANSWERED: NoticeStyle(
-        _(
-            "{order}: take another payment, or cancel. The online check timed out. Nothing was charged."
-        ),
+        _("{order}: take another payment, or cancel. The online check timed out. Nothing was charged."),
         _("NO CONNECTION"),
         _("Nothing was charged. Please pay another way, or try another bar."),
         sound=Sound.DECLINED,
@@ -137,9 +125,7 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     ),
     TapNotice.VOID_ARMED: NoticeStyle(_("{order}: tap the wristband that paid, or cancel.")),
     TapNotice.NOT_THE_ONE_THAT_PAID: NoticeStyle(
-        _(
-            "Tap the previous wristband, or cancel: the {order} is for that one. This one was not changed."
-        ),
+        _("Tap the previous wristband, or cancel: the {order} is for that one. This one was not changed."),
         _("WRONG WRISTBAND"),
         _("This wristband was not changed."),
     ),
@@ -161,9 +147,7 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("There is no order to pay. Nothing was charged."), _("NO ORDER"), light=Light.PLAIN
     ),
     TapNotice.AT_TERMINAL: NoticeStyle(
-        _(
-            "{amount} by card: waiting for the card terminal. Type 'cancel' to stop waiting."
-        )
+        _("{amount} by card: waiting for the card terminal. Type 'cancel' to stop waiting.")
     ),
     TapNotice.ASK_TERMINAL: NoticeStyle(
         _(
@@ -186,9 +170,7 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         )
     ),
     TapNotice.CHARGED_AFTER_ALL: NoticeStyle(
-        _(
-            "The last card WAS charged after all. If the guest also paid another way, refund the card on the terminal."
-        ),
+        _("The last card WAS charged after all. If the guest also paid another way, refund the card on the terminal."),
         _("CARD CHARGED"),
         _("Your card was charged."),
     ),
@@ -275,15 +257,15 @@ def operation_variant(notice: AnyNotice, operation: Operation | None, order: str
             answers = with_console_text(_("Touch Yes if it did, or No."), "Type 'served' if it did, or 'not-served'.")
             return sentences(question.format(order=order), answers)
         case TapNotice.PAID_BEFORE_RESTART if operation is Operation.PAYOUT:
-            text = _("{order} was completed before the restart. Hand over the cash if you have not already, then {confirm}.")
+            text = _(
+                "{order} was completed before the restart. Hand over the cash if you have not already, then {confirm}."
+            )
         case TapNotice.PAID_BEFORE_RESTART if handover is not Handover.GOODS:
             text = _("{order} was completed before the restart. Do not repeat it. To continue, {confirm}.")
         case TapNotice.VOID_ARMED if operation is Operation.REFUND:
             text = TAP_NOTICES[TapNotice.ARMED].staff  # No wristband paid it.
         case TapNotice.VOID_ARMED | TapNotice.ARMED if is_refund and operation is Operation.SALE:
-            text = _(
-                "{order}: the guest pays. Tap the guest's wristband, take another payment, or cancel."
-            )
+            text = _("{order}: the guest pays. Tap the guest's wristband, take another payment, or cancel.")
         case TapNotice.CHECK_UNANSWERED if operation is Operation.PAYOUT:
             text = _(
                 "{order}: do not pay out. Cancel, and try again when the network is back. The online check timed out."

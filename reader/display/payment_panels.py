@@ -152,7 +152,9 @@ def _partially_paid(basket: Basket, order: CheckoutOrder, currency: Currency, ab
     if order.total_minor < 0:
         staff = give_back_text(basket, currency, abilities) or _("Refunded: {payments}.").format(payments=payments)
         return Panel(Light.PLAIN, _("STILL TO REFUND"), "", _("One moment, please."), staff, progress=progress)
-    attendee = _("Tap another wristband, or pay another way.") if abilities.can_tap(Operation.SALE) else _("Please pay.")
+    attendee = (
+        _("Tap another wristband, or pay another way.") if abilities.can_tap(Operation.SALE) else _("Please pay.")
+    )
     staff = _("Paid so far: {payments}.").format(payments=payments)
     if is_limited_to_goods(order):
         attendee = staff = _("Vouchers cover goods only.")
@@ -162,7 +164,10 @@ def _partially_paid(basket: Basket, order: CheckoutOrder, currency: Currency, ab
 def _terminal_panel(phase: AwaitingTerminal | ConfirmingCharge, amount: str) -> Panel:
     pays_guest = phase.basket.operation in PAYS_GUEST
     if isinstance(phase, AwaitingTerminal):
-        title, staff = _("REFUND TO CARD") if pays_guest else _("BY CARD"), _("To stop the payment, cancel it on the terminal.")
+        title, staff = (
+            _("REFUND TO CARD") if pays_guest else _("BY CARD"),
+            _("To stop the payment, cancel it on the terminal."),
+        )
         return Panel(Light.PLAIN, title, amount, _("Please use the card terminal."), staff, (Choice.CANCEL,))
     if pays_guest:
         title = _("CARD REFUNDED?")

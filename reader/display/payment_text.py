@@ -136,9 +136,7 @@ def hand_back_text(order: CheckoutOrder | None, currency: Currency) -> str:
     paid = [] if order is None else [(payment, HANDLERS[payment.kind]) for payment in order.payments]
     money = [payment for payment, handler in paid if not (handler.uses_antenna or handler.is_token)]
     tokens = dict.fromkeys(handler.return_token_text for _payment, handler in paid)
-    return sentences(
-        _("Refund {payments}.").format(payments=payments_text(money, currency)) if money else "", *tokens
-    )
+    return sentences(_("Refund {payments}.").format(payments=payments_text(money, currency)) if money else "", *tokens)
 
 
 def settled_line(screen: OrderSettled, currency: Currency) -> str:

@@ -53,9 +53,7 @@ OPERATIONS: Final = {
         _("REFUNDED"),
         _("Refunded to the wristband."),
     ),
-    Operation.REFUND: OperationInfo(
-        "refund", _("refund of {amount}"), Handover.NOTHING, _("REFUND"), _("REFUNDED")
-    ),
+    Operation.REFUND: OperationInfo("refund", _("refund of {amount}"), Handover.NOTHING, _("REFUND"), _("REFUNDED")),
     Operation.PAYOUT: OperationInfo(
         "payout",
         _("payout of {amount}"),

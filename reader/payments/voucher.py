@@ -40,9 +40,7 @@ INVALID: Final = handler.PaymentNotice(
     "no_voucher",
     _("INVALID VOUCHER"),
     _("This voucher number is not valid."),
-    _(
-        "Enter the number again, or take another payment: it is not valid for this event. {amount} still to pay."
-    ),
+    _("Enter the number again, or take another payment: it is not valid for this event. {amount} still to pay."),
     is_decline=True,
 )
 ALREADY_APPLIED: Final = handler.PaymentNotice(

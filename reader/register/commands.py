@@ -144,7 +144,9 @@ class Register:
         match = _AMOUNT_AND_NOTE.fullmatch(" ".join(rest))
         minor, note = self._amount(match[1] if match else "", example), (match[2] or "") if match else ""
         if not minor:
-            raise RegisterError(_("enter an amount above zero, like {example}. Nothing was changed").format(example=repr(example)))
+            raise RegisterError(
+                _("enter an amount above zero, like {example}. Nothing was changed").format(example=repr(example))
+            )
         await self.drawer.move(action, minor, note[:TILL_NOTE_CHARS_MAX], self.cashiers.signer(screen))
         self._kick_drawer()
         if action is TillAction.PUT_IN:
@@ -159,9 +161,7 @@ class Register:
 
     def _amount(self, typed: str, example: str) -> int:
         if not typed:
-            raise RegisterError(
-                _("enter an amount, like {example}. Nothing was changed").format(example=repr(example))
-            )
+            raise RegisterError(_("enter an amount, like {example}. Nothing was changed").format(example=repr(example)))
         return self.currency().parse(typed, maximum_minor=TOTAL_MINOR_MAX)
 
     def _money(self, minor: int) -> str:

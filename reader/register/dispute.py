@@ -83,7 +83,9 @@ def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:
     excess_minor = max(0, sum(_spent_minor(account, side, account.rules) for side in sides) - total_minor)
     if not total_minor:
         return ""
-    text = _("This includes {amount} reimbursed by the venue for the copy's purchases").format(amount=currency.format(total_minor))
+    text = _("This includes {amount} reimbursed by the venue for the copy's purchases").format(
+        amount=currency.format(total_minor)
+    )
     excess = _("Another {amount} is above the reimbursement cap: a manager can raise the cap and credit it")
     return join(". ", (text, excess.format(amount=currency.format(excess_minor)) if excess_minor else ""))
 

@@ -73,9 +73,7 @@ class Drawer:
         """Record cash that is put in or taken out other than by a sale."""
         async with self._lock:
             if not self.state.is_open:
-                raise RegisterError(
-                    _("open the drawer first: enter the float, like 'float 100'. Nothing was changed")
-                )
+                raise RegisterError(_("open the drawer first: enter the float, like 'float 100'. Nothing was changed"))
             await self._append(TillBody(action, cashier, amount_minor, note), self.state)
 
     async def _append(self, body: TillBody, state: RegisterState) -> None:
@@ -134,9 +132,7 @@ def _refuse_during_order(store: BatchStore) -> None:
     if saved is None:
         return
     if saved.order.is_settled:
-        text = _(
-            "an order was completed before the restart: {confirm}, then count. Nothing was changed"
-        )
+        text = _("an order was completed before the restart: {confirm}, then count. Nothing was changed")
         raise RegisterError(text.format(confirm=CONFIRM_SERVED))
     if saved.at_terminal:
         raise RegisterError(_("a card payment has no result yet: finish it, then count. Nothing was changed"))

@@ -85,9 +85,7 @@ class Printer:
             case trio.BrokenResourceError():
                 return DISCONNECTED
             case PermissionError():
-                return _("The printer cannot be used: permission denied for {device}.").format(
-                    device=self._device
-                )
+                return _("The printer cannot be used: permission denied for {device}.").format(device=self._device)
             case _:
                 return UNREACHABLE
 

@@ -71,7 +71,9 @@ class ReceiptIssuer:
         if found:
             return found
         if self._device.history.is_incomplete and number:
-            text = _("receipt {number} was not found, and may be among this register's lost records. Nothing was changed")
+            text = _(
+                "receipt {number} was not found, and may be among this register's lost records. Nothing was changed"
+            )
         elif number:
             text = _("receipt {number} was not found at this register. Nothing was changed")
         else:

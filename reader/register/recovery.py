@@ -38,9 +38,7 @@ _SKIPPABLE_MAX: Final = 4_000_000_000
 _SETTLE_S: Final = 0.5
 """Entries return in many batches. Staff are told once they pause for this long."""
 _WARNING_S: Final = 15.0
-_INCOMPLETE: Final = _(
-    "Until it has synced, it cannot refund earlier receipts, and its totals may be too low."
-)
+_INCOMPLETE: Final = _("Until it has synced, it cannot refund earlier receipts, and its totals may be too low.")
 _RECONNECT: Final = _("Connect it to the other devices.")
 
 

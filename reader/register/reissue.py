@@ -82,9 +82,7 @@ def _select_wristband(number: Sequence[str], device: Device, last: LastPresented
     is_unusable = isinstance(last, Red) and last.refusal.reason in REISSUE_REASONS
     if last is None or not is_unusable or last.card not in device.cards.cards():
         raise CannotReissue(
-            _(
-                "enter the number of the wristband to replace, like reissue 3f9a-77c2. Nothing was changed"
-            )
+            _("enter the number of the wristband to replace, like reissue 3f9a-77c2. Nothing was changed")
         )
     return last.card
 
@@ -148,9 +146,7 @@ async def _correct(device: Device, card: bytes, signed_record: bytes, sighted: S
         )
     if statement.balance_minor <= decode_record(signed_record[:RECORD_BYTES]).balance:
         raise CannotReissue(
-            _("the balance of wristband {number} is already up to date. Nothing was changed").format(
-                number=number
-            )
+            _("the balance of wristband {number} is already up to date. Nothing was changed").format(number=number)
         )
     return NewOrder(Operation.REISSUE, statement.balance_minor, signed_record[:RECORD_BYTES], card)
 

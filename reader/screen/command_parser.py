@@ -68,9 +68,7 @@ def parse_command(
             for handler in HANDLERS.values():
                 if (payment := handler.parse(words, partial(_parse_amount, currency=currency))) is not None:
                     return payment
-            raise LocalError(
-                _("unknown command {line}: type 'help' for a list").format(line=repr(line))
-            )
+            raise LocalError(_("unknown command {line}: type 'help' for a list").format(line=repr(line)))
 
 
 def _parse_amount(typed: list[str], currency: Currency, *, allow_zero: bool = False) -> int:

@@ -17,9 +17,7 @@ from reader.tap import events
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, ConfirmingServed, Idle, Unfinished
 from reader.tap.state import TapState, Transition
 
-REFUND_CANCELLED: Final = _(
-    "do not pay out. Enter the refund again: this register has just recovered earlier sales"
-)
+REFUND_CANCELLED: Final = _("do not pay out. Enter the refund again: this register has just recovered earlier sales")
 ALREADY_FINISHED: Final = _(
     "do not charge or refund anything: the open order was already completed before this register was restored"
 )

@@ -57,9 +57,9 @@ def _correction(basket: Basket, current_record: bytes, balance_minor: int) -> in
     if current_record != basket.about:
         return TapRefusal(
             DeclineReason.USED_SINCE,
-            _(
-                "Tap the wristband without an order, then {correct} again: its balance has changed."
-            ).format(correct=type_or_touch("type 'correct'", _("Sync balance"))),
+            _("Tap the wristband without an order, then {correct} again: its balance has changed.").format(
+                correct=type_or_touch("type 'correct'", _("Sync balance"))
+            ),
             _("Please tap your wristband again when asked."),
             charge_status=_("Nothing was changed."),
         )

@@ -43,7 +43,6 @@ from reader.card import (
     next_record,
 )
 from reader.messages import NOT_CHARGED
-from reader.orders.operations import OPERATIONS
 from reader.wristbands import decline_text, offline_limits
 from reader.wristbands.decline_text import GO_TO_TILL
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus
@@ -184,13 +183,11 @@ def _check_role(tap: TapRequest, device: AuthorisingDevice) -> TapRefusal | None
     needed = REQUIRED_ROLE[tap.operation]
     if needed in device.roles:
         return None
-    return TapRefusal(
-        DeclineReason.NOT_THIS_DEVICES_ROLE,
-        _("This {operation} is not allowed here: the device is not enrolled as a {role}.").format(
-            role=needed.value, operation=OPERATIONS[tap.operation].name
-        ),
-        _("Please ask at a till.") if needed is Role.TILL else _("Please ask at a bar."),
-    )
+    if needed is Role.TILL:
+        text, attendee = _("Not allowed here: this device is not enrolled as a till."), _("Please ask at a till.")
+    else:
+        text, attendee = _("Not allowed here: this device is not enrolled as a reader."), _("Please ask at a bar.")
+    return TapRefusal(DeclineReason.NOT_THIS_DEVICES_ROLE, text, attendee)
 
 
 def _check_readable(presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
@@ -202,16 +199,12 @@ def _check_readable(presented: PresentedWristband, terms: VenueTerms) -> TapRefu
         case InconsistentWristband():
             return TapRefusal(
                 DeclineReason.SLOTS_DISAGREE,
-                _(
-                    "Send the guest to a till: the data on this wristband is damaged."
-                ),
+                _("Send the guest to a till: the data on this wristband is damaged."),
             )
         case UnreadableWristband(unproven=None, version=version) if version == PACKED_VERSION:
             return TapRefusal(
                 DeclineReason.OVERWRITTEN,
-                _(
-                    "Send the guest to a till: this wristband is from another event, or was overwritten."
-                ),
+                _("Send the guest to a till: this wristband is from another event, or was overwritten."),
             )
         case UnreadableWristband(unproven=None):
             return TapRefusal(
@@ -257,25 +250,21 @@ def _check_standing(
     if standing.status is WristbandStatus.HELD:
         return _blocked(presented.card, standing, terms, name_of)
     if standing.is_rejected_copy:
-        return TapRefusal(
-            DeclineReason.COPY, _("Do not serve. A manager has confirmed that this wristband is a copy.")
-        )
+        return TapRefusal(DeclineReason.COPY, _("Do not serve. A manager has confirmed that this wristband is a copy."))
     if standing.unvouched is not None:
         is_packed = isinstance(presented.view, ValidWristband) and presented.view.record.version == PACKED_VERSION
         problem = (
-            _(
-                "This wristband may have been last used at {device}, which is out of service."
-            )
+            _("This wristband may have been last used at {device}, which is out of service.")
             if is_packed
-            else _(
-                "This wristband was last used at {device}, which is out of service."
-            )
+            else _("This wristband was last used at {device}, which is out of service.")
         )
         advice = _("Send the guest to a till, or let this reader sync.")
         return TapRefusal(DeclineReason.UNVOUCHED, sentences(advice, problem.format(device=standing.unvouched)))
     if standing.consumed_by is not None:
         text = _("Do not serve. Send the guest to a till: this wristband is out of date and may be a copy.")
-        return with_evidence(DeclineReason.OLDER_STATE, text, "it shows an older state than the tap", standing.consumed_by)
+        return with_evidence(
+            DeclineReason.OLDER_STATE, text, "it shows an older state than the tap", standing.consumed_by
+        )
     if standing.sibling is not None:
         text = _("Do not serve. Send the guest to a till: this wristband was copied.")
         return with_evidence(DeclineReason.COPY, text, "its previous state was also used", standing.sibling)
@@ -324,9 +313,9 @@ def _apply_amount(
     if current is not None and tap.operation is Operation.ISSUE:
         return TapRefusal(
             DeclineReason.ISSUED_ALREADY,
-            _(
-                "Use a new wristband, or top this one up: it is already in use and has {amount}."
-            ).format(amount=terms.currency.format(current.balance)),
+            _("Use a new wristband, or top this one up: it is already in use and has {amount}.").format(
+                amount=terms.currency.format(current.balance)
+            ),
             _("This wristband is already in use. It was not changed."),
         )
     return next_record(

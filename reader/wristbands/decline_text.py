@@ -41,19 +41,13 @@ def above_cap(
         case TillCap.TOP_UP:
             staff = _("Enter a smaller amount: {amount} is above the top-up limit of {cap}.")
             if operation is Operation.REISSUE:  # An account cannot be moved in parts.
-                staff = _(
-                    "Send the guest to the office: {amount} is above the top-up limit of {cap}."
-                )
+                staff = _("Send the guest to the office: {amount} is above the top-up limit of {cap}.")
             attendee = _("The top-up limit is {cap}.")
         case TillCap.PAYOUT:
-            staff = _(
-                "Do not pay out. Send the guest to the office: {amount} is above the payout limit of {cap}."
-            )
+            staff = _("Do not pay out. Send the guest to the office: {amount} is above the payout limit of {cap}.")
             attendee = _("The payout limit is {cap}. Please ask at the office.")
         case TillCap.TILL_TOP_UPS:
-            staff = _(
-                "Send the guest to another till: this one has {remaining} left of its {cap} top-up limit."
-            )
+            staff = _("Send the guest to another till: this one has {remaining} left of its {cap} top-up limit.")
             attendee = _("This till has reached its top-up limit. Please go to another till.")
         case TillCap.TILL_PAYOUTS:
             staff = _(
@@ -86,12 +80,8 @@ _CEILINGS: Final[Mapping[Operation, str]] = {
 
 _VERDICTS: Final[Mapping[CheckVerdict, str]] = {
     CheckVerdict.HELD: _("This wristband is blocked because it was copied."),
-    CheckVerdict.SPENT: _(
-        "This wristband is out of date and may be a copy."
-    ),
-    CheckVerdict.OVERDRAWN: _(
-        "This wristband's account is overdrawn."
-    ),
+    CheckVerdict.SPENT: _("This wristband is out of date and may be a copy."),
+    CheckVerdict.OVERDRAWN: _("This wristband's account is overdrawn."),
     CheckVerdict.NOT_COUNTED: _("This wristband's last transaction is not valid."),
 }
 
@@ -106,30 +96,18 @@ class _OfflineAdvice:
 
 _SALE: Final = _OfflineAdvice(
     staff=_("Take another payment, or try again later."),
-    attendee=_(
-        "Your wristband cannot be checked right now. Please pay another way, or try another bar."
-    ),
+    attendee=_("Your wristband cannot be checked right now. Please pay another way, or try another bar."),
     unknown=_("Take another payment, and send the guest to the office."),
 )
 _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
     Operation.TOP_UP: _OfflineAdvice(
-        staff=_(
-            "Take no money. Send the guest to a till that is online."
-        ),
-        attendee=_(
-            "Your wristband was not topped up. Please keep your money and try another till."
-        ),
-        unknown=_(
-            "Take no money. Send the guest to the office."
-        ),
+        staff=_("Take no money. Send the guest to a till that is online."),
+        attendee=_("Your wristband was not topped up. Please keep your money and try another till."),
+        unknown=_("Take no money. Send the guest to the office."),
     ),
     Operation.PAYOUT: _OfflineAdvice(
-        staff=_(
-            "Do not pay out. Try again later, or send the guest to the office."
-        ),
-        attendee=_(
-            "Your wristband cannot be checked right now. Please come back later, or ask at the office."
-        ),
+        staff=_("Do not pay out. Try again later, or send the guest to the office."),
+        attendee=_("Your wristband cannot be checked right now. Please come back later, or ask at the office."),
         unknown=_("Do not pay out. Send the guest to the office."),
     ),
     Operation.REISSUE: _OfflineAdvice(
@@ -142,9 +120,7 @@ _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
 
 def check_pending(operation: Operation, limit: Limit) -> DeclineText:
     return DeclineText(
-        _("Tap the same wristband again in a moment. {limit}.").format(
-            limit=_limit_text(operation, limit)
-        ),
+        _("Tap the same wristband again in a moment. {limit}.").format(limit=_limit_text(operation, limit)),
         _("One moment, please: your wristband is being checked."),
     )
 
@@ -178,24 +154,16 @@ def above_ledger_balance(operation: Operation, balance: str) -> DeclineText:
         staff = _("Let this till sync, then try again: the old wristband's account has only {balance}.")
         attendee = _("Your account balance is {balance}. One moment, please.")
     elif operation is Operation.PAYOUT:
-        staff = _(
-            "Do not pay out. Send the guest to the office: this wristband's account has only {balance}."
-        )
-        attendee = _(
-            "Your account balance is only {balance}. Please ask at the office."
-        )
+        staff = _("Do not pay out. Send the guest to the office: this wristband's account has only {balance}.")
+        attendee = _("Your account balance is only {balance}. Please ask at the office.")
     else:
-        staff = _(
-            "Reduce the order, or send the guest to a till: this wristband's account has only {balance}."
-        )
+        staff = _("Reduce the order, or send the guest to a till: this wristband's account has only {balance}.")
         attendee = _("Your account balance is {balance}. If that is wrong, please ask at a till.")
     return DeclineText(staff.format(balance=balance), attendee.format(balance=balance))
 
 
 def reserved_elsewhere(reserved: str) -> DeclineText:
-    staff = _(
-        "Try again later, or ask a manager: {amount} of the balance is reserved for an unfinished order."
-    )
+    staff = _("Try again later, or ask a manager: {amount} of the balance is reserved for an unfinished order.")
     attendee = _("{amount} of your balance is reserved for an unfinished order. Please ask at the office.")
     remedy = "a manager can release it: see 'tapmesh venue approvals'"
     return DeclineText(staff.format(amount=reserved), attendee.format(amount=reserved), remedy)

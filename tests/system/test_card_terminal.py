@@ -39,7 +39,7 @@ async def test_card_payment_and_refund(terminal: Terminal) -> None:
 
 async def test_card_that_is_refused_is_not_charged(terminal: Terminal) -> None:
     terminal.set_behaviour("declines")
-    assert await charge(terminal) == TerminalResponse(TerminalOutcome.DECLINED, reason="the card was refused")
+    assert await charge(terminal) == TerminalResponse(TerminalOutcome.DECLINED, reason="the card was declined")
     assert terminal.taken() == []
 
 
@@ -107,7 +107,7 @@ async def test_terminal_that_is_off_charged_nobody() -> None:
         address = Endpoint(*nobody_listens.getsockname())
         assert await CardTerminal(address).charge(650, EUR) == TerminalResponse(
             TerminalOutcome.DECLINED,
-            reason=f"the card terminal at {address} does not answer: is it on, and on this network?",
+            reason=f"the card terminal at {address} is not responding: check its power and network",
         )
 
 

@@ -54,7 +54,7 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
         old.request("float 0", "drawer")
         sell(old, 12)
         original = printer.print(old, "print")
-        assert "VAT 20% of 10.00 net" in original and "DUPLICATA" not in original
+        assert "VAT 20% on 10.00" in original and "DUPLICATA" not in original
         assert old.request("count 12", "report")["rates"] == [{"rate": 2000, "gross_minor": 1200, "net_minor": 1000}]
         old.request("close", "closed")
         assert "DUPLICATA 1" in printer.print(old, "print 1")

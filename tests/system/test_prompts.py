@@ -58,7 +58,7 @@ def test_register_without_an_antenna_refuses_wristband_orders_and_never_asks_for
     stall = Reader(enrol(create_office(tmp_path / "event"), "Stall", "reader", "till"), stack)
     stall.start("--card-terminal", "by hand", nfc=False)
     assert "no NFC reader" in stall.request("topup 20")["reason"], "a card would be charged for nothing"
-    assert stall.request("sale 8")["staff"] == "sale of EUR 8.00: take the payment, and type 'card', or cancel."
+    assert stall.request("sale 8")["staff"] == "sale of EUR 8.00: take the payment and type 'card', or cancel."
     assert "no NFC reader" in stall.request("part 3")["reason"]
     stall.request("float 50")
-    assert "Take the payment, and type 'cash' or 'card'." in stall.request("cash 3")["staff"]
+    assert "Take the payment and type 'cash' or 'card'." in stall.request("cash 3")["staff"]

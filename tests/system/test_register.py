@@ -95,7 +95,7 @@ def test_replacement_register_refunds_only_its_own_series(venue: Path, register:
         assert "is from another register" in register.request(f"back {foreign}")["reason"]
     register.request("back 2-1 1 fries")
     assert register.request("cash")["amount_minor"] == -435
-    assert "Takes back receipt 2-1" in register.request("receipt 2-2")["text"]
+    assert "Refund of receipt 2-1" in register.request("receipt 2-2")["text"]
 
 
 @pytest.mark.proves("S3.13")

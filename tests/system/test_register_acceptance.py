@@ -87,7 +87,7 @@ def read_csv(path):
 
 def scan_invitation(screen, zbarimg, picture):
     """Show a pairing code on the bar's own screen, and return the address that a camera reads from it."""
-    screen.touch("Let a tablet in")
+    screen.touch("Pair a tablet")
     screen.reads("Scan this with the tablet's camera")
     screen.inspect()
     screen.page.picture(picture)
@@ -127,13 +127,13 @@ def serve_cash(anna):
         anna.pay_cash()
     with anna.at_most(4):
         anna.enter("Cup back", "Cup back")
-        anna.touch("Give back")
+        anna.touch("Refund")
         anna.pay_out_cash()
     anna.order("Coffee", "Cup back")
     anna.pay_cash(5)
     anna.enter(*FAVOURITES, "Beer", "Cup back")
     anna.page.until("document.querySelector('.order').offsetParent")  # The previous result leaves the card.
-    anna.touch("More", "Other amount")
+    anna.touch("More", "Custom amount")
     anna.key_in("1.5")
     anna.total += 150
     anna.order()
@@ -176,7 +176,7 @@ def serve_without_cash(ben, vouchers):
 
     ben.order("Pretzel")  # The used voucher is declined, and the order remains.
     ben.enter_voucher(vouchers[0])
-    ben.sees("red", "USED BEFORE")
+    ben.sees("red", "ALREADY USED")
     ben.pay_cash()
 
 
@@ -185,13 +185,13 @@ def correct_mistakes(anna):
     anna.order("Coffee")
     anna.pay_cash()
     with anna.at_most(3):  # That was the wrong order.
-        anna.touch("More", "Take back last sale")
+        anna.touch("More", "Void last sale")
         anna.total = -price("Coffee")
         anna.pay_out_cash()
 
     anna.order("Beer", "Pretzel")
     total = anna.cancel()
-    anna.choose("Change this order")
+    anna.choose("Edit order")
     anna.total = total
     anna.inspect()
     anna.page.touch(".order li:nth-child(2) button")
@@ -251,7 +251,7 @@ def survive_interruptions(anna, ben, bar):
 def close_day(anna, bar):
     """Count the drawer, and compare the Z report and the ledger with the test's accounts."""
     accounts = bar.accounts
-    anna.touch("More", "Drawer", "Count and close")
+    anna.touch("More", "Cash drawer", "Count and close")
     anna.key_in(money(accounts.drawer))
     anna.reads("That is as expected.")
     anna.touch("End shift")
@@ -293,7 +293,7 @@ def test_drawer_ties_out_after_thirty_guests_on_two_tablets(engine, size, tmp_pa
         bar = Bar(tmp_path, stack)
         first = start_browser("first", bar.start())
         own_screen = InspectedScreen(first, gallery)
-        own_screen.reads("Your PIN")
+        own_screen.reads("Enter your PIN")
         own_screen.touch("Back", "More", "Tablets")
         scan = (own_screen, require_program("zbarimg"), tmp_path / "code.png")
         second = start_browser("second", scan_invitation(*scan))

@@ -116,14 +116,14 @@ def lines_sold(device: Path) -> list[list[tuple[int, int]]]:
 
 def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> None:
     """Sign in at the PIN prompt, and top up EUR 40."""
-    staff.reads("Your PIN")
+    staff.reads("Enter your PIN")
     staff.type("1111")
     staff.touch("Sign in")
     staff.reads("obody has this PIN")
-    staff.reads("Your PIN")
+    staff.reads("Enter your PIN")
     staff.type("4711")
     staff.touch("Sign in")
-    staff.reads("Anna sells here now.")
+    staff.reads("Anna is signed in.")
     staff.touch("More", "Top up")
     staff.type("40")
     staff.touch("OK")
@@ -138,9 +138,9 @@ def close_and_open(staff: Fingers, selling: Program) -> None:
     staff.choose("Close night 1")
     selling.until("closed")
     staff.sees("plain", "NIGHT CLOSED")
-    staff.touch("More", "Drawer", "Open night 2")
+    staff.touch("More", "Cash drawer", "Open night 2")
     staff.reads("Night 2 is open.")
-    staff.touch("More", "Drawer", "Close the night")
+    staff.touch("More", "Cash drawer", "Close the night")
     staff.reads("Night 2 is closed.")
 
 
@@ -157,7 +157,7 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         # A common sale is two touches. The next order is typed while this guest pays, and stays as it is.
         staff.touch("Drink 1", "Pay")
         staff.sees("plain", "TO PAY")
-        staff.touch("Drink 2", "Drink 2", "Drink 2", "Cup back", "More", "Take one off", "3 Drink 2", "Back")
+        staff.touch("Drink 2", "Drink 2", "Drink 2", "Cup back", "More", "Remove item", "3 Drink 2", "Back")
         field.present()
         staff.sees("green", "PAID")
         assert staff.text(".staff .say") == "Serve 1 Drink 1."
@@ -168,7 +168,7 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         staff.sees("plain", "TO PAY")
 
         # A part on one wristband, and the rest in cash: for that the drawer is opened first.
-        staff.choose("Part")
+        staff.choose("Split")
         staff.type("4")
         staff.touch("OK")
         field.present()
@@ -184,19 +184,19 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
 
         # Refund one line, and close the day.
         staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup", "Give back: 1 Drink 2")
-        staff.sees("plain", "TO GIVE BACK")
+        staff.sees("plain", "REFUND")
         staff.choose("Cash")
-        staff.sees("green", "GIVEN BACK")
-        staff.touch("More", "Drawer", "Count and close")
+        staff.sees("green", "REFUNDED")
+        staff.touch("More", "Cash drawer", "Count and close")
         staff.type("140.5")
         staff.touch("OK", "End shift")
         staff.reads("Counted")
         staff.touch("Continue", "Keep the night open")
         close_and_open(staff, selling)
-        staff.touch("More", "Tablets", "Let a tablet in")
+        staff.touch("More", "Tablets", "Pair a tablet")
         staff.reads("Scan this with the tablet's camera")
         staff.touch("Back", "Back", "Back")
-        staff.reads("Often")
+        staff.reads("Popular")
         staff.reads("TEST")
         staff.reads("4 left")  # Of Drink 1.
         selling.type("quit")
@@ -263,23 +263,23 @@ def test_page_offers_every_wristband_operation(device: Path, field: NfcField, br
         staff.touch("OK")
         staff.sees("green", "TOPPED UP")
         field.present_again(selling, staff)
-        wristbands("Give money back", "1.50")
+        wristbands("Credit without receipt", "1.50")
         staff.touch("OK")
-        staff.sees("green", "GIVEN BACK")
-        staff.reads("EUR 21.50 on your wristband.")
+        staff.sees("green", "REFUNDED")
+        staff.reads("EUR 21.50Your balance: ")
         number = field.present_again(selling, staff)["wristband"]
-        wristbands("Correct what it shows")
+        wristbands("Sync balance")
         staff.reads("shows all that the venue")
 
-        wristbands("Replace a lost one", number.replace("-", ""))
+        wristbands("Replace wristband", number.replace("-", ""))
         assert staff.text(".typed") == number
         field.end()
         staff.touch("OK")
-        staff.sees("plain", "TO MOVE HERE")
+        staff.sees("plain", "BALANCE TRANSFER")
         field.present("new band")
         staff.sees("green", "READY TO USE")
         field.present_again(selling, staff, "new band")
-        wristbands("Pay all out in cash")
+        wristbands("Payout")
         staff.sees("green", "PAID OUT")
         assert staff.text(".guest .sum") == "21.50"
 
@@ -311,7 +311,7 @@ def test_screen_is_the_same_with_and_without_peers(device: Path, field: NfcField
         async with page.stream:
             await until("READY")
             selling.type("topup 20.00")
-            await until("TO TOP UP")
+            await until("TOP-UP")
             field.present(band)
             await until("TOPPED UP")
             for typed, word in (("sale 6.50", "PAID"), ("sale 49", "DECLINED")):
@@ -360,11 +360,13 @@ def test_blocked_sound_is_shown_and_enabled_by_any_touch(
 ) -> None:
     with reader(device, field.port) as selling, Chromium(require_program("chromium"), tmp_path / "strict") as browser:
         staff = Fingers(browser.open(selling.until("screen")["address"]))
-        staff.reads("Touch for sound")
+        staff.reads("Touch the screen to turn on sound")
         staff.page.run("const { resume } = AudioContext.prototype")
         staff.page.run("void (AudioContext.prototype.resume = function () { return resume.call(window.audio = this) })")
         staff.type("1")
-        staff.page.until("audio.state === 'running' && !document.body.innerText.includes('Touch for sound')")
+        staff.page.until(
+            "audio.state === 'running' && !document.body.innerText.includes('Touch the screen to turn on sound')"
+        )
 
 
 @pytest.mark.full

@@ -37,7 +37,7 @@ def top_up(staff, till, printer):
     staff.touch("Top up", "Change amount")
     staff.type("20")
     staff.touch("Top up", "Yes, top up 20.00")
-    staff.sees("plain", "TO TOP UP")
+    staff.sees("plain", "TOP-UP")
     till.present()
     number = till.program.until("green")["wristband"]
     till.remove_wristband()
@@ -45,25 +45,25 @@ def top_up(staff, till, printer):
     staff.reads(f"Wristband {number}")
     staff.choose("Print")
     assert re.search(r"Top-up EUR +20.00", printer.paper(f"Wristband {number}"))
-    staff.reads("It is being printed.")
+    staff.reads("Printing.")
     staff.choose("Done")
 
 
 def return_deposits(staff, till):
     """Three cups go onto a wristband, and a glass is paid back in cash."""
     staff.touch("Return deposit", "Cup", "3", "OK")
-    staff.sees("plain", "TO GIVE BACK")
+    staff.sees("plain", "REFUND")
     till.present()
     assert till.program.until("green")["balance_minor"] == 2600
     till.remove_wristband()
     staff.touch("Return deposit", "Glass", "1", "OK")
     staff.choose("Cash")
-    staff.reads("Give back EUR 3.00 in cash.")
+    staff.reads("Refund EUR 3.00 in cash.")
 
 
 def count(staff, till, amount):
     """Count the drawer and pass the Z report, which is returned."""
-    staff.touch("More", "Drawer", "Count and close")
+    staff.touch("More", "Cash drawer", "Count and close")
     staff.type(amount)
     staff.touch("OK", "End shift")
     report = till.program.until("report")
@@ -74,7 +74,7 @@ def count(staff, till, amount):
 def close_after_second_shift(staff, till, printer):
     staff.touch("Keep the night open")
     assert till.request("float 50")["night"] == 1
-    staff.reads("EUR 50.00 is in the drawer.")
+    staff.reads("Opening float: EUR 50.00.")
     assert count(staff, till, "50")["z"] == 2
     printer.paper("Z 2")
     staff.touch("Print Z report")

@@ -59,7 +59,7 @@ class Receipt:
 def parse_receipt(text):
     """Read a printed receipt, and check that its lines add up to its total, its VAT and its payments."""
     heading, items, totals, footer = re.split(r"\n-{42}\n", text)
-    refunds = re.search(r"Takes back receipt (\d+)", heading)
+    refunds = re.search(r"Refund of receipt (\d+)", heading)
     lines = [_parse_line(item, is_refund=bool(refunds)) for item in re.split(r"\n(?=-?\d+ )", items)]
     rows = Counter({label.lower(): cents(amount) for label, amount in re.findall(rf"(?m)^(.+?) +({AMOUNT})$", footer)})
     rounding = rows.pop("rounding", 0)
@@ -68,7 +68,7 @@ def parse_receipt(text):
     assert total == sum(line.gross for line in lines) == rows.total(), text
     vat = {
         round(float(rate) * 100): (cents(net), cents(amount))
-        for rate, net, amount in re.findall(rf"VAT ([\d.]+)% of ({AMOUNT}) net +({AMOUNT})", totals)
+        for rate, net, amount in re.findall(rf"VAT ([\d.]+)% on ({AMOUNT}) +({AMOUNT})", totals)
     }
     assert vat.keys() == {line.rate for line in lines} - {None}, text
     for rate, stated in vat.items():

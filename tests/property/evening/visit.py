@@ -117,7 +117,7 @@ class Visit:
                     self.moved["cash"] += cash_due(screen)
             case "cancelled" | "part_credited":
                 self.moved.subtract(stated_payments(screen.text.partition("Give back")[2]))
-                if "Give the voucher back" in screen.text:
+                if "Return the voucher" in screen.text:
                     self.moved["voucher"] = 0
                 self.cancelled_in_ledger, self._is_over = screen.name == "part_credited", True
         if "operation" in screen.fields and screen.name not in {"red", "green", "paid_seen", "paid_before_restart"}:

@@ -42,10 +42,10 @@ class Cashier(InspectedScreen):
     def __init__(self, name, page, gallery, bar):
         super().__init__(page, gallery)
         self.name, self.reader, self.accounts = name, bar.reader, bar.accounts
-        self.reads("Your PIN")
+        self.reads("Enter your PIN")
         self.type(PINS[name])
         self.touch("Sign in")
-        self.reads(f"{name} sells here now.")
+        self.reads(f"{name} is signed in.")
 
     @contextmanager
     def at_most(self, touches):
@@ -92,10 +92,10 @@ class Cashier(InspectedScreen):
         return change
 
     def pay_out_cash(self):
-        self.sees("plain", "TO GIVE BACK")
+        self.sees("plain", "REFUND")
         self.choose("Cash")
         self.accounts.drawer += self.total
-        self.book("GIVEN BACK", cash=self.total)
+        self.book("REFUNDED", cash=self.total)
 
     def pay_by_card(self):
         self.choose("Card")

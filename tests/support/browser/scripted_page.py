@@ -152,9 +152,7 @@ def still_page(
         page.call("Page.navigate", url=f"http://127.0.0.1:{server.server_port}/#key")
         page.until("document.querySelector('.clock').textContent === '22:47'")
         made = StillPage(page, texts)
-        made.says(
-            Panel(Light.PLAIN, "READY", attendee="Hold your wristband to the reader.", choices=(*may, Choice.VOID))
-        )
+        made.says(Panel(Light.PLAIN, "READY", attendee="Tap your wristband.", choices=(*may, Choice.VOID)))
         yield made
     finally:
         server.shutdown()

@@ -170,7 +170,7 @@ async def test_answer_that_pauses_between_two_fields_is_waited_for(autojump_cloc
 async def test_silent_terminal_times_out_after_three_minutes(autojump_clock):
     answer = await exchange(hangs_up=False)
     assert answer == TerminalResponse(
-        TerminalOutcome.UNKNOWN, reason="the card terminal has not answered for 180 s: what does the terminal show?"
+        TerminalOutcome.UNKNOWN, reason="the card terminal has not responded for 180 s: what does the terminal show?"
     )
     assert trio.current_time() >= CARD_TERMINAL_ANSWER_S_MAX
 
@@ -227,7 +227,7 @@ async def test_response_without_an_echoed_field_leaves_the_payment_unknown(missi
 
 async def test_red_button_on_the_terminal_is_a_refusal_without_an_amount():
     assert await exchange(encode_message(RED_BUTTON)) == TerminalResponse(
-        TerminalOutcome.DECLINED, reason="staff gave it up at the terminal"
+        TerminalOutcome.DECLINED, reason="staff cancelled it on the terminal"
     )
 
 

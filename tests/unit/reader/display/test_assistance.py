@@ -21,7 +21,7 @@ def test_till_shows_the_balance_and_both_branches_of_a_double_spend(world):
     red, number = refused(world.counter("till"), chip), wristband_number(chip.card)
     assert red.refusal.reason is DeclineReason.HELD
     rows = lines.format_line(red, EUR).splitlines()[1:]
-    assert rows[0].strip().startswith(f"Wristband {number} has EUR 13.00 in its account. It was copied")
+    assert rows[0].strip().startswith(f"Wristband {number}: account balance EUR 13.00. It was copied")
     assert [line.split("  ")[-1] for line in rows[1:3]] == ["EUR 1.00 at bar A", "EUR 2.00 at bar B, EUR 4.00 at bar B"]
     assert "'reissue not 1'" in rows[3]
     event, fields = lines.fields(red)
@@ -36,9 +36,9 @@ def test_panel_has_a_button_for_each_option(world):
     number = wristband_number(chip.card)
     shown = transient_panel(refused(world.counter("till"), chip), EUR)
     assert shown is not None and shown[0].offers == (
-        ("Not his: EUR 1.00 at bar A", f"reissue {number} not 1"),
-        ("Not his: EUR 6.00 at bar B", f"reissue {number} not 2"),
-        ("All his: EUR 13.00 onto a new wristband", f"reissue {number}"),
+        ("Dispute EUR 1.00 at bar A", f"reissue {number} not 1"),
+        ("Dispute EUR 6.00 at bar B", f"reissue {number} not 2"),
+        ("No dispute: move EUR 13.00 to a new wristband", f"reissue {number}"),
     )
 
 
@@ -50,7 +50,7 @@ def test_outdated_wristband_offers_a_plain_reissue(world):
     red = refused(till, older)
     assert red.refusal.reason is DeclineReason.OLDER_STATE
     assert lines.fields(red)[1]["offers"] == [f"reissue {wristband_number(chip.card)}"]
-    assert "Type 'reissue' for EUR 13.50 onto a new wristband." in lines.format_line(red, EUR)
+    assert "Type 'reissue' for Move EUR 13.50 to a new wristband." in lines.format_line(red, EUR)
 
 
 def test_overwritten_wristband_offers_a_plain_reissue(world):

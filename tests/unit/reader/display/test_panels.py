@@ -84,7 +84,7 @@ def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_
     enter_order(bar, 650)
     shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.GREEN, "PAID", Sound.PAID)
-    assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "EUR 13.50 on your wristband.")
+    assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "EUR 13.50Your balance: ")
     offered = (*ORDERS, Choice.VOID, Choice.RECEIPT)
     assert shown.panel.choices == offered, "it can be taken back, or the next order rung up, while green"
     after = bar.later(5)
@@ -105,9 +105,9 @@ def test_torn_tap_asks_for_the_same_wristband_until_it_is_held_again(world, bar)
     chip = world.chip(2000)
     enter_order(bar, 650)
     shown = bar.show(bar.counter.hold(chip, torn_after=50))
-    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.AMBER, "HOLD AGAIN", Sound.HOLD_AGAIN)
+    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.AMBER, "TAP AGAIN", Sound.HOLD_AGAIN)
     other = bar.show(bar.counter.hold(world.chip(2000))).panel
-    assert (other.title, other.choices) == ("OTHER WRISTBAND", (Choice.CANCEL,))
+    assert (other.title, other.choices) == ("WRONG WRISTBAND", (Choice.CANCEL,))
     assert bar.later(60) == shown.panel, "what is unfinished stays on the screen"
     assert bar.show(bar.counter.hold(chip)).panel.title == "PAID"
 
@@ -125,7 +125,7 @@ def test_paid_before_a_restart_stays_until_somebody_says_served(world, bar):
     assert bar.later(60).title == "READY"
 
 
-@pytest.mark.parametrize(("operation", "title"), [(Operation.SALE, "SERVED?"), (Operation.TOP_UP, "CASH?")])
+@pytest.mark.parametrize(("operation", "title"), [(Operation.SALE, "SERVED?"), (Operation.TOP_UP, "CASH HANDED OVER?")])
 def test_wristband_used_since_asks_staff_about_the_goods_or_the_cash(world, bar, operation, title):
     chip, elsewhere = world.chip(2000), world.counter("Bar B")
     enter_order(bar, 650, operation)
@@ -137,7 +137,7 @@ def test_wristband_used_since_asks_staff_about_the_goods_or_the_cash(world, bar,
     assert (prompt.light, prompt.title, prompt.choices) == (Light.AMBER, title, (Choice.SERVED, Choice.NOT_SERVED))
     assert ("goods" in prompt.staff) is (operation is Operation.SALE)
     if operation is Operation.SALE:
-        assert bar.show(bar.counter.not_served()).panel.title == "GIVEN BACK"
+        assert bar.show(bar.counter.not_served()).panel.title == "REFUNDED"
 
 
 def test_cancel_that_came_too_late_does_not_hide_that_it_was_paid(world, bar):
@@ -170,7 +170,7 @@ def test_new_wristband_is_issued_with_what_was_typed_or_with_nothing():
 def test_correction_is_for_the_wristband_that_was_looked_at(bar):
     bar.counter.ring(Operation.REISSUE, 2000, bytes(42), b"wristbnd")
     prompt = bar.live.current().panel
-    assert (prompt.title, prompt.amount) == ("TO CORRECT", "EUR 20.00") and "no other" in prompt.staff
+    assert (prompt.title, prompt.amount) == ("SYNC BALANCE", "EUR 20.00") and "no other" in prompt.staff
 
 
 def test_terminal_lists_till_commands_if_there_is_room(world):
@@ -203,7 +203,7 @@ def test_refund_done_before_a_restart_is_not_to_be_served(world, bar):
     enter_order(bar, 150, Operation.REFUND)
     bar.counter.hold(world.chip(2000), killed_before=Show)
     done = bar.show(bar.counter.restart()).panel
-    assert (done.title, done.amount) == ("DONE BEFORE", "EUR 1.50") and "not done again" in done.staff
+    assert (done.title, done.amount) == ("ALREADY DONE", "EUR 1.50") and "not done again" in done.staff
 
 
 def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world, bar):

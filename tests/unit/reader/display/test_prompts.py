@@ -172,7 +172,7 @@ def test_refund_to_a_card_names_the_missing_terminal(bar):
     bar.happens(events.CardCharged())
     [armed] = bar.void_last()
     line = format_line(armed, EUR, Abilities(has_card_terminal=False))
-    assert "EUR 5.00 by card cannot go back now. No card terminal is set up here" in line
+    assert "EUR 5.00 by card cannot be refunded now. No card terminal is set up here" in line
 
 
 def test_help_lists_only_commands_that_the_register_accepts():

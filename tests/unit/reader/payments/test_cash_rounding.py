@@ -73,7 +73,7 @@ def test_only_the_cash_that_completes_an_order_is_rounded(world, bar):
     order(bar, 998)
     assert notices(bar.happens(Pay(CASH, 2))) == [cash.BELOW_SMALLEST_COIN]
     bar.happens(Pay(CASH, 202))
-    assert "Give back EUR 2.00 in cash" in told(bar.cancel())
+    assert "Refund EUR 2.00 in cash" in told(bar.cancel())
     order(bar, 998)
     bar.happens(Pay(CASH, 200))
     bar.happens(Pay(CARD))

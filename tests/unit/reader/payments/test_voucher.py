@@ -155,7 +155,7 @@ def test_voucher_is_valid_again_after_a_refund(world, bar):
     order(bar, 1300)
     assert notices(redeem(bar, TEN)) == [TapNotice.STILL_TO_PAY]
     [screen] = bar.cancel()
-    assert "Give the voucher back." in format_line(screen, EUR)
+    assert "Return the voucher." in format_line(screen, EUR)
     order(bar, 1000)
     bar.happens(Pay(VOUCHER, reference=TEN), killed_before=RecordSale)
     assert bar.restart() == [] and not bar.half, "nothing was sold"

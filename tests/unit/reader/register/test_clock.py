@@ -88,7 +88,7 @@ async def test_staff_can_overrule_a_timestamp_but_not_the_release_date(stall):
         await stall.register.execute("float 100")
     async with stall.started_at(PUBLISHED + HOUR):
         assert stall.clock.fault() is ClockFault.BEFORE_OWN_ENTRY
-        assert "Prices by the hour apply" in (await stall.register.execute("clock is right")).text
+        assert "Timed prices apply" in (await stall.register.execute("clock is right")).text
         assert stall.price() == 300
         stall.now_ms = 0
         assert "clock is wrong" in (await stall.register.execute("clock is right")).text

@@ -139,7 +139,7 @@ async def test_above_the_cap_a_manager_decides_and_the_rest_is_moved(tmp_path):
         number = await scene.side_of(device, "Bar B")
         order = await parse_account_command(f"reissue {scene.number} not {number}", device, None)
     assert order is not None and order.amount_minor == 1300 + 250
-    assert "The copy paid EUR 3.50 more, above the cap: a manager can raise it and credit the case" in order.note
+    assert "Another EUR 3.50 is above the reimbursement cap: a manager can raise the cap and credit it" in order.note
 
 
 async def test_reimbursement_needs_a_double_spend_and_a_till(tmp_path):

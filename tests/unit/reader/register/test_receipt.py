@@ -78,29 +78,13 @@ def test_lines_rates_and_total_agree_to_the_cent():
 
 def test_paper_has_everything_that_a_ticket_needs():
     assert receipt_of(WORKED_EXAMPLE).text(42) == (
-        "Forest Festival\n"
-        "B07 Main stage bar\n"
-        "2026-07-04 21:10:05\n"
-        "Receipt 31\n"
-        "------------------------------------------\n"
-        "1 Lager 25 cl                         3.50\n"
-        "VAT 20%, net 2.92\n"
-        "1 Wheat 25 cl                         3.50\n"
-        "VAT 20%, net 2.92\n"
-        "1 IPA 25 cl                           3.50\n"
-        "VAT 20%, net 2.91\n"
-        "1 Lemonade                            3.20\n"
-        "VAT 10%, net 2.91\n"
-        "1 Fries                               4.35\n"
-        "VAT 10%, net 3.95\n"
-        "------------------------------------------\n"
-        "TOTAL EUR                            18.05\n"
-        "VAT 20% of 8.75 net                   1.75\n"
-        "VAT 10% of 6.86 net                   0.69\n"
-        "All VAT, of 15.61 net                 2.44\n"
-        "------------------------------------------\n"
-        "Wristband                            18.05\n"
-        "Entry 3fa4b2c1"
+        "Forest Festival B07 Main stage bar 2026-07-04 21:10:05 Receipt 31 ------------------------------------------ 1 "
+        "Lager 25 cl                         3.50 VAT 20%, net 2.92 1 Wheat 25 cl                         3.50 VAT "
+        "20%, net 2.92 1 IPA 25 cl                           3.50 VAT 20%, net 2.91 1 Lemonade "
+        "                           3.20 VAT 10%, net 2.91 1 Fries                               4.35 VAT 10%, net "
+        "3.95 ------------------------------------------ TOTAL EUR                            18.05 VAT 20% on 8.75 "
+        "                  1.75 VAT 10% on 6.86                   0.69 Total VAT on 15.61                 2.44 "
+        "------------------------------------------ Wristband                            18.05 Entry 3fa4b2c1"
     )
 
 
@@ -108,13 +92,13 @@ NIGHT: Final = (
     (
         sale(406, [(GOODS, BEER, 2, 650, 2000), (CUP_OUT, 0, 2, 100, None)], {WRISTBAND: 1500}),
         ["2 Beer 13.00", "6.50 each, VAT 20%, net 10.83", "2 Cup deposit 2.00", "1.00 each"],
-        ["TOTAL EUR 15.00", "VAT 20% of 10.83 net 2.17"],
+        ["TOTAL EUR 15.00", "VAT 20% on 10.83 2.17"],
         ["Wristband 15.00"],
     ),
     (
         sale(407, [(GOODS, WINE, 1, 450, 2000), (GOODS, FRIES, 1, 435, 1000)], {CASH: 885}),
         ["1 Wine 4.50", "VAT 20%, net 3.75", "1 Fries 4.35", "VAT 10%, net 3.95"],
-        ["TOTAL EUR 8.85", "VAT 20% of 3.75 net 0.75", "VAT 10% of 3.95 net 0.40", "All VAT, of 7.70 net 1.15"],
+        ["TOTAL EUR 8.85", "VAT 20% on 3.75 0.75", "VAT 10% on 3.95 0.40", "Total VAT on 7.70 1.15"],
         ["Cash 8.85"],
     ),
     (
@@ -124,31 +108,31 @@ NIGHT: Final = (
             {WRISTBAND: 550},
         ),
         ["1 Beer 6.50", "VAT 20%, net 5.42", "1 Cup deposit 1.00", "-2 Cup returned -2.00", "1.00 each"],
-        ["TOTAL EUR 5.50", "VAT 20% of 5.42 net 1.08"],
+        ["TOTAL EUR 5.50", "VAT 20% on 5.42 1.08"],
         ["Wristband 5.50"],
     ),
     (
         sale(409, [(GOODS, LEMONADE, 3, 320, 1000), (CUP_OUT, 0, 3, 100, None)], {WRISTBAND: 800, CARD: 460}),
         ["3 Lemonade 9.60", "3.20 each, VAT 10%, net 8.73", "3 Cup deposit 3.00", "1.00 each"],
-        ["TOTAL EUR 12.60", "VAT 10% of 8.73 net 0.87"],
+        ["TOTAL EUR 12.60", "VAT 10% on 8.73 0.87"],
         ["Wristband 8.00", "Card 4.60"],
     ),
     (
         sale(410, [(GOODS, BEER, 2, 650, 2000), (CUP_OUT, 0, 2, 100, None)], {CASH: 850}, discount=650),
         ["2 Beer 6.50", "6.50 each, discount 6.50, VAT 20%, net 5.42", "2 Cup deposit 2.00", "1.00 each"],
-        ["TOTAL EUR 8.50", "VAT 20% of 5.42 net 1.08"],
+        ["TOTAL EUR 8.50", "VAT 20% on 5.42 1.08"],
         ["Cash 8.50"],
     ),
     (
         sale(411, [(GOODS, BEER, 1, 650, 2000)], {GIVEN: 0}, discount=650),
         ["1 Beer 0.00", "6.50 each, discount 6.50, VAT 20%, net 0.00"],
-        ["TOTAL EUR 0.00", "VAT 20% of 0.00 net 0.00"],
+        ["TOTAL EUR 0.00", "VAT 20% on 0.00 0.00"],
         ["Given free 0.00"],
     ),
     (
         sale(412, [(GOODS, FRIES, -1, 435, 1000)], {CASH: -435}, is_refund=True),
         ["-1 Fries -4.35", "4.35 each, VAT 10%, net -3.95"],
-        ["TOTAL EUR -4.35", "VAT 10% of -3.95 net -0.40"],
+        ["TOTAL EUR -4.35", "VAT 10% on -3.95 -0.40"],
         ["Cash -4.35"],
     ),
 )
@@ -166,7 +150,7 @@ def test_every_line_kind_and_payment_method_has_a_label():
     lines: list[LineSpec] = [(kind, 0, 1, 100, None) for kind in LineKind]
     receipt = receipt_of(sale(1, lines, dict.fromkeys(PaymentMethod, 80)))
     assert [item.name for item in receipt.items] == ["Goods", "Cup deposit", "Cup returned", "Tip"]
-    assert [name for name, _ in receipt.tenders][:5] == ["Wristband", "Card", "Cash", "Voucher", "Given free"]
+    assert [name for name, _ in receipt.tenders][:5] == ["Wristband", "Card", "Cash", "Voucher", "Complimentary"]
     assert len(receipt.tenders) == len(PaymentMethod)
 
 
@@ -185,8 +169,8 @@ def test_change_is_left_out():
 
 def test_refund_receipt_references_the_original():
     *_, (refund, *_) = NIGHT
-    assert "\nTakes back receipt 407\n" in receipt_of(refund, corrects=407).text(42)
-    assert "\nTakes back an earlier receipt\n" in receipt_of(refund).text(42)
+    assert "\nRefund of receipt 407\n" in receipt_of(refund, corrects=407).text(42)
+    assert "\nRefund of an earlier receipt\n" in receipt_of(refund).text(42)
     assert "back" not in receipt_of(WORKED_EXAMPLE, corrects=407).text(42), "a sale is none"
 
 
@@ -229,36 +213,17 @@ def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(name, seller, re
 
 def test_qr_text_contains_the_whole_receipt():
     assert receipt_of(WORKED_EXAMPLE).qr_text() == (
-        "Forest Festival\n"
-        "B07 Main stage bar\n"
-        "2026-07-04 21:10:05\n"
-        "Receipt 31\n"
-        "1 Lager 25 cl 3.50 (VAT 20%)\n"
-        "1 Wheat 25 cl 3.50 (VAT 20%)\n"
-        "1 IPA 25 cl 3.50 (VAT 20%)\n"
-        "1 Lemonade 3.20 (VAT 10%)\n"
-        "1 Fries 4.35 (VAT 10%)\n"
-        "TOTAL EUR 18.05\n"
-        "VAT 20% of 8.75 net: 1.75\n"
-        "VAT 10% of 6.86 net: 0.69\n"
-        "All VAT, of 15.61 net: 2.44\n"
-        "Wristband 18.05\n"
-        "Entry 3fa4b2c1"
+        "Forest Festival B07 Main stage bar 2026-07-04 21:10:05 Receipt 31 1 Lager 25 cl 3.50 (VAT 20%) 1 Wheat 25 cl "
+        "3.50 (VAT 20%) 1 IPA 25 cl 3.50 (VAT 20%) 1 Lemonade 3.20 (VAT 10%) 1 Fries 4.35 (VAT 10%) TOTAL EUR 18.05 VAT "
+        "20% on 8.75: 1.75 VAT 10% on 6.86: 0.69 Total VAT on 15.61: 2.44 Wristband 18.05 Entry 3fa4b2c1"
     )
 
 
 def test_order_with_too_many_lines_for_a_code_is_summed_up():
     lines: list[LineSpec] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
     assert receipt_of(sale(32, lines, {WRISTBAND: 21700})).qr_text() == (
-        "B07 Main stage bar\n"
-        "2026-07-04 21:10:05\n"
-        "Receipt 32\n"
-        "Lines: 40\n"
-        "TOTAL EUR 217.00\n"
-        "VAT 20% of 108.33 net: 21.67\n"
-        "VAT 10% of 79.09 net: 7.91\n"
-        "All VAT, of 187.42 net: 29.58\n"
-        "Entry 3fa4b2c1"
+        "B07 Main stage bar 2026-07-04 21:10:05 Receipt 32 Lines: 40 TOTAL EUR 217.00 VAT 20% on 108.33: 21.67 VAT 10% "
+        "on 79.09: 7.91 Total VAT on 187.42: 29.58 Entry 3fa4b2c1"
     )
 
 

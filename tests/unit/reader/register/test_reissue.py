@@ -80,7 +80,7 @@ async def test_a_lost_wristbands_account_is_moved_from_its_newest_known_record(s
     async with scene.open_till() as device:
         order = await parse_account_command(f"reissue {scene.number.upper()}", device, None)
     assert order == NewOrder(Operation.REISSUE, 1350, scene.band.sealed[:RECORD_BYTES], note=order.note)
-    assert order.note == f"It is the money of wristband {scene.number}, and goes onto a NEW one."
+    assert order.note == f"Tap a NEW wristband to give it the balance of {scene.number}."
 
 
 @pytest.mark.proves("B6")

@@ -51,7 +51,7 @@ def test_enter_confirms_and_never_repeats_the_last_button(browser, has_mouse):
         page, staff = still.page, Fingers(still.page)
         if has_mouse:
             use_mouse(page)
-        staff.touch("More", "Drawer", "Put in")
+        staff.touch("More", "Cash drawer", "Cash in")
         staff.type("250")
         press(page, " ", "Enter")
         assert still.said == ["put in 250.00"]
@@ -73,7 +73,7 @@ def test_keyboard_alone_operates_the_page(browser):
         press(page, "Enter")
         assert [command.partition("~1367 ")[2] for command in still.said] == ["2 #2"]
 
-        for label in ("More", "Drawer", "Put in", "2"):
+        for label in ("More", "Cash drawer", "Cash in", "2"):
             tab_to(page, label)
             press(page, "Enter")
         press(page, "5", "0", "Enter")

@@ -155,7 +155,7 @@ def test_courier_deadline_is_shown_during_a_sale(browser):
             still.page.resize(width, height)
             for panel in PANELS[:3]:
                 still.says(panel)
-                assert Fingers(still.page).text(".due") == "Courier by 05:54"
+                assert Fingers(still.page).text(".due") == "Sync by 05:54"
                 found += [f"{width}x{height}, {one}" for one in wrong(still.page)]
     assert not found, "\n".join(found)
 
@@ -194,7 +194,7 @@ def test_total_is_visible_at_every_order_length_size_and_zoom(browser, stands):
     sizes = ((390, 844), (800, 480), (1024, 768), (360, 640), (844, 390))
     items = ", ".join(f"12 {product.name}" for product in products(40))
     panels = (
-        Panel(Light.PLAIN, "TO PAY", "EUR 1234.50", "Hold your wristband to the reader.", items, WAYS),
+        Panel(Light.PLAIN, "TO PAY", "EUR 1234.50", "Tap your wristband.", items, WAYS),
         Panel(Light.PLAIN, "STILL TO PAY", "EUR 1234.50", "Another wristband.", items, WAYS, progress=(650, 1850)),
         Panel(Light.RED, "DECLINED", "EUR 1234.50", "Nothing was charged.", LOCKED, (*WAYS, "wristband")),
         Panel(Light.GREEN, "PAID", "EUR 1234.50", LEFT, items, SELLS),
@@ -272,9 +272,7 @@ def test_missed_order_is_resent_and_rejected_order_is_restored(browser):
         still.receive(encode_missed(1))
         still.answers(Outcome.UNPAID)
         assert still.said == [said]
-        still.says(
-            Panel(Light.PLAIN, "PLEASE NOTE", staff="It is not sold any more.", choices=SELLS, is_rejection=True), 5
-        )
+        still.says(Panel(Light.PLAIN, "NOTICE", staff="It is not sold any more.", choices=SELLS, is_rejection=True), 5)
         still.answers(Outcome.UNPAID)
         staff.touch("Pay")
         assert still.said == [said]

@@ -71,9 +71,9 @@ async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, requir
             tablet.page.call("Page.reload")
             tablet.sees("plain", "READY")
             late = Fingers(browser.open(invited[0]))
-            late.reads("This page may not show this reader")
+            late.reads("This screen is not connected")
             assert bar.run(request.replace("WISH", "'out 1'") + ".then((answer) => answer.status)") == 200
-            tablet.reads("This page may not show this reader")
+            tablet.reads("This screen is not connected")
 
     await trio.to_thread.run_sync(work)
     assert ordered == ["sale 5.00"]

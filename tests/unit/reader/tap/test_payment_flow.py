@@ -142,7 +142,7 @@ def test_cancelled_order_refunds_each_wristband(world, bar):
     assert (balance(bar, first), balance(bar, second)) == (2000, 2000)
     assert isinstance(bar.machine.phase, Idle) and bar.half is not None
     [screen] = bar.cancel()
-    assert "Give back EUR 1.00 in cash" in format_line(screen, EUR)
+    assert "Refund EUR 1.00 in cash" in format_line(screen, EUR)
     assert not bar.sales and bar.half is None and bar.machine.last_sale is None
 
 

@@ -150,7 +150,7 @@ def test_cash_refund_instruction_survives_a_crash(world, bar):
     bar.happens(Pay(CASH, 400))
     assert bar.happens(events.Cancel(), killed_before=events.Show) == []
     [screen] = bar.restart()
-    assert notices([screen]) == [TapNotice.CANCELLED] and "Give back EUR 4.00 in cash" in format_line(screen, EUR)
+    assert notices([screen]) == [TapNotice.CANCELLED] and "Refund EUR 4.00 in cash" in format_line(screen, EUR)
     assert bar.restart() == [] and bar.half is None and not bar.sales
 
 
@@ -202,7 +202,7 @@ def test_aborting_one_tap_keeps_the_other_payments(world, bar):
     bar.hold(world.chip(2000), torn_after=50)
     screens = bar.cancel()
     assert notices(screens) == [TapNotice.CANCELLED, TapNotice.STILL_TO_PAY]
-    assert not any("Give back" in format_line(screen, EUR) for screen in screens), "the order still counts it as paid"
+    assert not any("Refund" in format_line(screen, EUR) for screen in screens), "the order still counts it as paid"
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 200), (CASH, 800)]]
 
 

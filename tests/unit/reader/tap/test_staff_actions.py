@@ -171,7 +171,7 @@ def test_words_and_amounts_are_read_as_people_type_them(typed, command):
     [
         ("sale 1.000", "thousands or decimals"),
         ("sale 0", "more than zero"),
-        ("sale", "type the amount too, like 12.50"),
+        ("sale", "enter an amount, like 12.50"),
         ("sail 5", r"'sail 5': there are sale 6\.50, cancel, void and help$"),
     ],
 )

@@ -63,7 +63,7 @@ def test_the_worked_z_report_comes_out_to_the_cent() -> None:
 def test_count_is_blind_and_an_x_report_closes_nothing() -> None:
     _, day = worked_example()
     report = "\n".join(z_report_lines(day, HEADING, EUR))
-    assert "X: the day goes on" in report and "83.00" not in report and "Expected" not in report
+    assert "X report (interim)" in report and "83.00" not in report and "Expected" not in report
     drawer = z_report_fields(day, HEADING)["drawer"]
     assert isinstance(drawer, dict) and drawer["expected_minor"] is None
 
