@@ -80,7 +80,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
     if setup.currency is not None and known_currency(setup.currency) != currency:
         raise StallMismatch(
             f"{name} sells in {currency.code}, which cannot be changed; nothing was changed. For another "
-            "currency make a new stall, in another directory"
+            "currency, create a new stall in another directory"
         )
     increment = None if setup.rounding is None else parse_increment(setup.rounding, currency)
     if data is not None:

@@ -86,17 +86,17 @@ def test_reissue_deducts_an_unreplicated_purchase_after_a_restart(tmp_path: Path
     till.program.kill()
     till.start()
     assert till.tap(f"reissue {number}", "new")["balance_minor"] == 3500
-    assert "moved to another one already" in till.request(f"reissue {number}")["staff"]
+    assert "has already been moved" in till.request(f"reissue {number}")["staff"]
 
 
 @pytest.mark.full
 def test_mistakes_are_named_and_change_nothing(bar: Reader, band: Path) -> None:
     reader = bar.start()
     for typed, message in (
-        ("reissue 0000-0000", "no wristband 0000-0000 is known here"),
-        ("reissue 12", "is no wristband's number"),
-        ("correct", "hold the wristband to this till first"),
-        ("payout 5", "there are sale 6.50, cancel, void and help"),
+        ("reissue 0000-0000", "wristband 0000-0000 was not found"),
+        ("reissue 12", "is not a wristband number"),
+        ("correct", "tap the wristband without an order first"),
+        ("payout 5", "type 'help' for a list"),
     ):
         reader.type(typed)
         assert message in str(reader.until("refused")["reason"])

@@ -111,7 +111,7 @@ async def test_terminal_that_is_off_charged_nobody() -> None:
         )
 
 
-@pytest.mark.parametrize(("code", "why"), [("JPY", "two decimals"), ("KWD", "two decimals"), ("QQQ", "do not know")])
+@pytest.mark.parametrize(("code", "why"), [("JPY", "two decimals"), ("KWD", "two decimals"), ("QQQ", "do not support")])
 async def test_unsupported_currency_is_declined_without_a_request(terminal: Terminal, code: str, why: str) -> None:
     response = await CardTerminal(terminal.address).charge(650, currency_of(code))
     assert response.outcome is TerminalOutcome.DECLINED and why in response.reason

@@ -76,7 +76,7 @@ def test_online_check_authorises_a_sale_over_the_ceiling(reader: Reader) -> None
     reader.present_again()
     red = order(bar, "sale 6.50")
     assert (red["event"], red["reason"]) == ("red", "check_unanswered")
-    assert "cannot be reached now" in red["staff"] and "Nothing was charged" in red["staff"]
+    assert "there is no connection" in red["staff"] and "Nothing was charged" in red["staff"]
 
 
 @pytest.mark.proves("S1.7")

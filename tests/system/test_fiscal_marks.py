@@ -88,10 +88,10 @@ def test_register_stops_after_a_day_and_resumes_on_acknowledgement(field: Field)
     assert sells(bar)["receipt"] == 1
     assert status(field)["urgency"] == "none"
     field.goes_on(19)
-    assert "Bring a network or a courier here by" in bar.until("fiscal")["text"]
+    assert "Connect this register, or call a courier, by" in bar.until("fiscal")["text"]
     field.goes_on(23)
     bar.until("fiscal")
-    assert "Bring a network or a courier here by" in bar.request("sale 6.50", "fiscal")["text"]
+    assert "Connect this register, or call a courier, by" in bar.request("sale 6.50", "fiscal")["text"]
     field.goes_on(25)
     assert bar.request("cash", "paid")["receipt"] == 2, "an open order is finished"
     refused = bar.request("sale 6.50", "refused")["reason"]
@@ -115,7 +115,7 @@ def test_register_stops_after_a_day_and_resumes_on_acknowledgement(field: Field)
     assert gate.until("fiscal_marks")["marks"] == 1
     field.walks_to(gate, "gate")
     field.walks_to(bar, "bar")
-    while "it takes orders as usual" not in bar.until("fiscal")["text"]:
+    while "You can sell as usual" not in bar.until("fiscal")["text"]:
         pass  # What it said while it was closed.
     assert sells(bar)["receipt"] == 4
     assert status(field)["sent_receipt"] == 3

@@ -36,7 +36,7 @@ def test_deposit_goes_back_in_cash_and_reaches_the_z_report_and_the_ledger(tmp_p
     assert not {"topup", "card", "print"} & set(" ".join(bar.request("help", "help")["commands"]).split())
 
     prompt = bar.request("order 3 cup back, fries")["staff"]
-    assert "cannot go onto a wristband" in prompt and "float 100" in prompt and "card" not in prompt
+    assert "cannot credit wristbands" in prompt and "float 100" in prompt and "card" not in prompt
     bar.present()
     assert "type 'cash'" in bar.program.until("red")["staff"]
     bar.request("float 100")

@@ -61,14 +61,14 @@ def test_reader_warns_and_stops_selling_before_its_quota(office):
         register = Reader(enrol(office, "bar", "reader", "till"), stack)
         add_earlier_starts(register.directory, round(QUOTA_STOP_SHARE * QUOTA_MONEY_LOGS_MAX) - 2, FILLER)
         register.start(nfc=False)
-        assert "most of its quota" in register.program.until("refused")["reason"]
+        assert "close to its transaction limit" in register.program.until("refused")["reason"]
         register.request("float 100", "drawer")
         register.program.kill()
         register.start(nfc=False)
         register.request("sale 5", "amber")
         register.request("cash", "paid")
         register.request("status", "status")
-        assert "used up its quota" in register.request("sale 5", "refused")["reason"]
+        assert "reached its transaction limit" in register.request("sale 5", "refused")["reason"]
     warnings = status_on_disk(register.directory, 0)["warnings"]
     assert any(one["blocking"] and "95% of its quota" in one["text"] for one in warnings)
 

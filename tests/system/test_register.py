@@ -59,11 +59,11 @@ def test_count_waits_for_a_partly_paid_order_and_totals_exceed_one_payment(regis
     register.request("float 30000000")
     register.request("order 2 beer")
     register.request("cash 10")
-    assert "finish first: an order is partly paid" in register.request("count 30000010")["reason"]
+    assert "an order is partly paid" in register.request("count 30000010")["reason"]
     register.request("card")
     register.program.kill()
     register.start("--card-terminal", "by hand", nfc=False)
-    assert "finish first: a card payment" in register.request("count 30000010", "refused", "report")["reason"]
+    assert "a card payment has no result" in register.request("count 30000010", "refused", "report")["reason"]
     register.request("charged", "paid")
     register.request("put in 50000000")
     register.request("take out 40000000")
@@ -73,7 +73,7 @@ def test_count_waits_for_a_partly_paid_order_and_totals_exceed_one_payment(regis
     register.start(nfc=False)
     assert register.request("report")["drawer"]["float_minor"] == 4_000_001_000
 
-    assert "more than any amount" in register.request("float 90071992547409.93")["reason"]
+    assert "above the maximum" in register.request("float 90071992547409.93")["reason"]
     register.request("float 90071992547409.92")
     register.request("put in 1")
     assert "too large to record" in register.request("count 1")["reason"]
@@ -106,7 +106,7 @@ def test_sales_are_attributed_to_the_signed_in_cashier(venue: Path, register: Re
     register.start(nfc=False)
     register.request("float 10")
     assert "nobody is signed in" in register.request("order fries")["reason"]
-    assert "nobody has this PIN" in register.request("sign in 1111")["reason"]
+    assert "wrong PIN" in register.request("sign in 1111")["reason"]
     for pin, name in (("4711", "Anna"), ("4712", "Ben")):
         assert register.request(f"sign in {pin}")["name"] == name
         register.request("order fries")
@@ -166,7 +166,7 @@ def test_vouchers_pay_once_and_appear_in_the_report(venue: Path, register: Reade
     assert register.request(second)["notice"] == "voucher_worth_more"
     assert register.request("voucher")["tenders"] == [{"kind": "voucher", "amount_minor": 435}]
     assert "Voucher" in register.request("receipt")["text"]
-    assert "goes back whole" in register.request("back 1 beer")["reason"]
+    assert "only be refunded in full" in register.request("back 1 beer")["reason"]
     register.request("back 2")
     assert register.request("voucher")["amount_minor"] == -435
     register.request("order fries, beer")

@@ -179,7 +179,7 @@ class Evening:
 
     def printer_has_no_paper(self, bar: Register) -> None:
         bar.program.type("print")
-        while "no paper" not in bar.program.until("refused")["reason"]:
+        while "out of paper" not in bar.program.until("refused")["reason"]:
             pass
 
     def crash_register(self, bar: Register) -> None:

@@ -95,9 +95,9 @@ def test_returned_history_continues_and_survives_a_restart(bar, pattern, restore
     bar.lose(pattern, restore=restore)
     if pattern != "*":
         assert bar.program.first("history")["incomplete"]
-        assert "has lost entries" in bar.refusal("back 1")
+        assert "has lost records" in bar.refusal("back 1")
     bar.connect()
-    assert "given back already" in bar.refusal("back 1")
+    assert "already been refunded" in bar.refusal("back 1")
     assert bar.request("void", "amber")["notice"] == "nothing_to_void"
     assert bar.request("float 118", "drawer", "refused")["event"] == "drawer", "the lost count closed the drawer"
     first = bar.sell("order beer")
@@ -143,7 +143,7 @@ def test_refund_is_cancelled_if_history_returns_before_it_is_paid(bar):
     bar.lose("*")
     bar.request("back 1", "amber")
     bar.connect()
-    assert "the refund was cancelled" in bar.program.until("refused")["reason"]
+    assert "Enter the refund again" in bar.program.until("refused")["reason"]
     assert bar.request("cash", "paid", "amber", "refused")["event"] != "paid"
 
 
@@ -155,7 +155,7 @@ def test_partly_paid_order_from_the_backup_is_not_finished_twice(bar):
     bar.connect()
     bar.lose("*")
     bar.connect()
-    assert "had been finished" in bar.program.until("refused")["reason"]
+    assert "was already completed" in bar.program.until("refused")["reason"]
     bar.sell("order beer")
     assert bar.reported_days() == [(None, 3, 5900, 5900)]
 
@@ -166,7 +166,7 @@ def test_log_in_both_stores_is_read_from_the_longer_copy(bar):
     bar.connect()
     bar.program.quit()
     bar.lose("own.db*")
-    assert "given back already" in bar.refusal("back 1")
+    assert "already been refunded" in bar.refusal("back 1")
     bar.request("float 118", "drawer")
     bar.sell("order beer")
     bar.connect()

@@ -119,7 +119,7 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
     staff.reads("Enter your PIN")
     staff.type("1111")
     staff.touch("Sign in")
-    staff.reads("obody has this PIN")
+    staff.reads("rong PIN")
     staff.reads("Enter your PIN")
     staff.type("4711")
     staff.touch("Sign in")
@@ -183,7 +183,7 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         assert "Change EUR 2.00" in staff.text(".staff .say")
 
         # Refund one line, and close the day.
-        staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup", "Give back: 1 Drink 2")
+        staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup", "Refund 1 Drink 2")
         staff.sees("plain", "REFUND")
         staff.choose("Cash")
         staff.sees("green", "REFUNDED")
@@ -224,7 +224,7 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
         staff.sees("green", "PAID")
         selling.kill()
     assert amounts_stored(device)[-2:] == [2000, 650]
-    staff.reads("The reader does not answer")
+    staff.reads("The reader is not responding")
     with reader(device, field.port, screen["port"]) as again:
         again.until("screen")
         # If the kill preceded the record that PAID was shown, it is shown again and the wristband must leave first.
@@ -257,7 +257,7 @@ def test_page_offers_every_wristband_operation(device: Path, field: NfcField, br
         wristbands("New wristband", "5")
         staff.touch("OK")
         staff.sees("red", "DECLINED")
-        staff.reads("in use already")
+        staff.reads("already in use")
         staff.touch("More", "Top up")
         staff.type("20")
         staff.touch("OK")
@@ -269,7 +269,7 @@ def test_page_offers_every_wristband_operation(device: Path, field: NfcField, br
         staff.reads("EUR 21.50Your balance: ")
         number = field.present_again(selling, staff)["wristband"]
         wristbands("Sync balance")
-        staff.reads("shows all that the venue")
+        staff.reads("already up to date")
 
         wristbands("Replace wristband", number.replace("-", ""))
         assert staff.text(".typed") == number

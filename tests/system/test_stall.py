@@ -82,7 +82,7 @@ class StallMachine:
             case ["sh", "running"]:
                 command = ["bash", "-c", f"exec {text}"]
                 self.register = Terminal(command, self.directory / "here", self.environment)
-                self.register.until("Ctrl-C closes")
+                self.register.until("Ctrl-C only stops")
                 assert len(listening(self.register.process.pid)) == 1, "nothing but the page"
                 self._browse()
             case ["sh", *where]:
@@ -169,7 +169,7 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
     first = ("open", directory, "--name", "Marie", "--prices", prices, "--json", "--no-browser")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         refused = run(STALL, *first, "--screen", str(taken.getsockname()[1]))
-    assert refused.returncode == 2 and "is taken by another program" in refused.stderr
+    assert refused.returncode == 2 and "is in use by another program" in refused.stderr
     with Program(STALL, *first, "--screen", "0") as register:
         register.until("screen")
         again = run(STALL, "open", directory, "--json")

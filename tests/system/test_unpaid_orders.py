@@ -68,7 +68,7 @@ def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(regis
     register.start()
     bar, staff = register.reader, register.open_tab()
     bar.request("float 50")
-    staff.touch("2×", "Beer", "More", "Other amount")
+    staff.touch("2×", "Beer", "More", "Custom amount")
     staff.type("1.5")
     staff.touch("OK")
     staff.page.reload()
@@ -86,7 +86,7 @@ def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(regis
     staff.choose("Resume")
     staff.reads("1 x EUR 1.50")
     bar.program.kill()
-    staff.reads("The reader does not answer")
+    staff.reads("The reader is not responding")
     register.start()
     staff.reads("Not paid: 15.50")
     assert bar.request("cash")["notice"] == "nothing_to_pay", "the order is not armed by itself"
@@ -257,7 +257,7 @@ def test_order_that_is_too_large_returns_and_a_quantity_can_be_taken_off(registe
 
     choose_quantity()
     staff.touch("Beer", "Beer", "Pay")
-    staff.reads("too much for one order")
+    staff.reads("order is too large")
     choose_quantity()
     staff.touch("−")
     submit(staff)

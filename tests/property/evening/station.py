@@ -123,5 +123,5 @@ class Station:
         if is_recorded(report.fields):
             return None
         (reply,) = await self.host.type(line)
-        assert reply.name != "refused" or "open already" in reply.text, reply
+        assert reply.name != "refused" or "already open" in reply.text, reply
         return reply

@@ -32,9 +32,9 @@ ADDRESSES: Final = {
 NAMES: Final = {"settlement": "Settlement", "gate": "Gate", "bar-a": "Bar A", "bar-b": "Bar B"}
 NFC_PORT: Final = 54321
 ANSWERS: Final = {
-    "sign": "sells here now",
+    "sign": "is signed in",
     "float": "is in the drawer",
-    "order": "hold a wristband",
+    "order": "tap a wristband",
     "cash": "change EUR 7.25",
     "close": "Night 1 is closed",
     "count": f"DIFFERENCE{'0.00':>19}",
@@ -229,7 +229,7 @@ class Machines:
                 terminal.until(answer)
             else:
                 terminal.type(line)
-                terminal.until("hold a wristband")
+                terminal.until("tap a wristband")
                 self.hold_wristband(machine, terminal)
 
     def hold_wristband(self, machine: str, terminal: Terminal) -> None:

@@ -181,7 +181,7 @@ def test_amount_and_seq_overflow_is_rejected():
     with pytest.raises(card.BalanceTooHigh, match="Nothing was charged"):
         after(after(spent, 100), -1)
     worn = WristbandRecord(CARD, EVENT, CARD_SEQ_MAX, 100, 0, 1, 0, bytes(4), bytes(8))
-    with pytest.raises(card.CardWornOut, match="replace it"):
+    with pytest.raises(card.CardWornOut, match="replace this wristband"):
         after(worn, -1)
 
 

@@ -160,7 +160,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille():
             "line 39: there is no zone 'forst' for this courier: the zones are main",
         ),
         ('name = "food"', 'name = "main"', "line 22: duplicate zone 'main'"),
-        ("balance = 60.00", "balance = 60.001", "line 7: balance: '60.001' may be thousands or decimals"),
+        ("balance = 60.00", "balance = 60.001", "line 7: balance: '60.001' is ambiguous"),
         ("balance = 60.00", "balance = 0", "line 7: balance must be positive"),
         ('pace = "1m"', "pace = 60", "line 13: pace must be a quoted string"),
         (

@@ -32,14 +32,14 @@ def test_text_that_is_not_exactly_an_amount_is_refused(text):
 
 @pytest.mark.parametrize("text", ["1.000", "1,000", "6,500", "1.000,00", "1,000.00", "1 000.00", "1'000", "EUR 1.000"])
 def test_thousands_separator_is_refused_as_ambiguous(text):
-    with pytest.raises(BadAmount, match=r"may be thousands or decimals: .* like 1250\.00, and decimals like 12\.50$"):
+    with pytest.raises(BadAmount, match=r"is ambiguous: .* like 1250\.00, and decimals like 12\.50$"):
         currency_of("EUR").parse(text)
 
 
 def test_comma_before_three_digits_is_always_ambiguous():
     dinar = currency_of("KWD")
     assert (dinar.parse("6,5"), dinar.parse("6.500")) == (6500, 6500)
-    with pytest.raises(BadAmount, match="thousands or decimals"):
+    with pytest.raises(BadAmount, match="is ambiguous"):
         dinar.parse("6,500")
 
 

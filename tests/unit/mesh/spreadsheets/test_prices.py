@@ -238,11 +238,11 @@ def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw():
     for typed, expected in (
         ("ee", "may be Beer, Wheat beer"),
         ("wine", "not on the price list"),
-        ("", "say what is ordered"),
+        ("", "enter the items"),
     ):
         with pytest.raises(LocalError, match=expected):
             parse_order(typed, prices)
-    with pytest.raises(LocalError, match="not sold any more"):
+    with pytest.raises(LocalError, match="no longer on the price list"):
         parse_order("1 #7", prices)
     known = prices.current()
     assert known is not None
@@ -256,5 +256,5 @@ def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw():
 @pytest.mark.parametrize("typed", ["2 gold, gift", "2 gold, 2 cup back"])
 def test_order_is_refused_if_a_line_would_not_fit_a_sale_entry(typed):
     rows = read_prices(b"product,price,deposit\nGold,20000000,\nBeer,5,Cup\nCup,19000000,\n", EUR)
-    with pytest.raises(LocalError, match="too much money"):
+    with pytest.raises(LocalError, match="total is too high"):
         parse_order(typed, selling(*assign_numbers(rows, [])), EUR)

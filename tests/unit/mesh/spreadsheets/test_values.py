@@ -25,11 +25,11 @@ def test_amounts(minor, texts):
 @pytest.mark.parametrize(
     ("cause", "texts"),
     [
-        ("may be thousands or decimals", "1.000|1,000|6.500 €"),
+        ("is ambiguous", "1.000|1,000|6.500 €"),
         ("is not an amount of EUR", "$6.50|6,5,0|1.00.0|6 5|about 6|NaN|50%|6-7|-"),
         ("round it to 2 decimals", "6.5041|0.005"),
         ("is negative", "-2|−2,00|-€2"),
-        ("more than any amount", "99 999 999 999"),
+        ("above the maximum", "99 999 999 999"),
     ],
 )
 def test_refused_amounts(cause, texts):

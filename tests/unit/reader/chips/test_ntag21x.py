@@ -72,7 +72,7 @@ def test_torn_protection_page_is_repaired_by_the_next_write(band, config):
 
 def test_wristband_of_another_event_is_rejected(band):
     band.tap(Operation.TOP_UP, 2000)
-    with pytest.raises(ChipRefused, match="another event, or a copy"):
+    with pytest.raises(ChipRefused, match="another event, or is a copy"):
         band.read(WristbandContext(CARD.card, CARD.event, b"x" * 16))
 
 
@@ -88,7 +88,7 @@ def test_clone_without_the_password_acknowledge_is_rejected(band):
 def test_missing_mac_key_or_configuration_is_explained(band):
     chip = band.activate()
     chip.select()
-    with pytest.raises(ChipRefused, match="no venue document yet"):
+    with pytest.raises(ChipRefused, match="needs the venue configuration"):
         chip.enter(None)
     with pytest.raises(ChipRefused, match="venue edit --allow-ntag"):
         chip.enter(WristbandContext(CARD.card, CARD.event, None))
@@ -125,7 +125,7 @@ def test_unresponsive_chip_is_distinguished_from_removed_chip(is_present, error)
 def test_worn_out_page_and_short_answer_are_refusals_not_crashes(band):
     chip, _ = band.read()
     band.image = band.image.programmed(LAYOUTS[band.image.chip].config * PAGE_BYTES, bytes(4))
-    with pytest.raises(ChipRefused, match="refuses to be written"):
+    with pytest.raises(ChipRefused, match="write-protected"):
         chip.write_slot(0, bytes(MAC_RECORD_BYTES))
     broken = Ntag21xChip(b"uid", lambda command: b"\x00", lambda: True)
     broken.enter(CARD)

@@ -83,5 +83,5 @@ def test_short_ndef_link_and_the_records_do_not_overlap(band):
 def test_chip_with_random_uid_is_rejected(band):
     """In random ID mode the chip has no stable identifier that is readable without a key."""
     execute = activate_chip(band.image)
-    with pytest.raises(ChipRefused, match="another number at each tap"):
+    with pytest.raises(ChipRefused, match="random ID"):
         IsoDepChip(b"", lambda command: execute(command, band.image.memory).data).select()

@@ -66,7 +66,7 @@ def test_removed_wristband_and_unplugged_reader_raise_different_errors(kind):
     with pytest.raises(ChipLost):
         chip.read_slots()
     transport.is_unplugged = True
-    with pytest.raises(NoReaderDevice, match="plug it in again"):
+    with pytest.raises(NoReaderDevice, match="reconnect it"):
         chip.read_slots()
 
 
@@ -90,7 +90,7 @@ def test_reader_error_is_retried_three_times():
     transport.errors = 3
     assert radio.poll() is not None
     transport.errors = 4
-    with pytest.raises(NoReaderDevice, match="no longer answers"):
+    with pytest.raises(NoReaderDevice, match="is not responding"):
         radio.poll()
     assert radio.poll() is not None
 
@@ -200,5 +200,5 @@ def test_unsupported_cards_are_rejected_with_a_reason():
     transport.chip = OnAntenna(b"\x02" * 7, 0x00, lambda command: None)
     found = radio.poll()
     assert found is not None
-    with pytest.raises(ChipRefused, match="not known here"):
+    with pytest.raises(ChipRefused, match="unknown type"):
         radio.activate(found).select()

@@ -180,7 +180,7 @@ def test_first_write_torn_at_any_byte_leaves_a_blank_card(count, garbage):
     [
         ({"balance": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, r"at most EUR 167,?772\.15"),
         ({"offline_spent": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, "Nothing was charged"),
-        ({"seq": PACKED_SEQ_MAX + 1, "allowance_seq": PACKED_SEQ_MAX}, card.CardWornOut, "replace it"),
+        ({"seq": PACKED_SEQ_MAX + 1, "allowance_seq": PACKED_SEQ_MAX}, card.CardWornOut, "replace this wristband"),
         ({"seq": PACKED_TAPS_MAX + 2, "allowance_seq": 1}, card.AllowanceUsedUp, "used 255 times"),
         ({"period": PACKED_PERIOD_MAX + 1}, card.AllowanceUsedUp, "Nothing was charged"),
     ],
@@ -253,7 +253,7 @@ def test_wristband_that_a_phone_wrote_over_is_declined_and_named():
     chip.slots = [expand(b"\xd1\x01\x14U\x04" + b"v" * 19, chip.card, world.event)] * 2
     bar.sale(650)
     refusal = reds(bar.hold(chip))[0].refusal
-    assert refusal.reason is DeclineReason.OVERWRITTEN and "a phone wrote over it" in refusal.staff
+    assert refusal.reason is DeclineReason.OVERWRITTEN and "was overwritten" in refusal.staff
 
 
 # -- Validation of tap entries ----------- -----------------------------------------------------------------------------

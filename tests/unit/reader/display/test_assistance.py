@@ -50,7 +50,7 @@ def test_outdated_wristband_offers_a_plain_reissue(world):
     red = refused(till, older)
     assert red.refusal.reason is DeclineReason.OLDER_STATE
     assert lines.fields(red)[1]["offers"] == [f"reissue {wristband_number(chip.card)}"]
-    assert "Type 'reissue' for Move EUR 13.50 to a new wristband." in lines.format_line(red, EUR)
+    assert "Move EUR 13.50 to a new wristband: type 'reissue'." in lines.format_line(red, EUR)
 
 
 def test_overwritten_wristband_offers_a_plain_reissue(world):

@@ -26,7 +26,7 @@ def test_count_suggests_the_close_unless_the_event_has_ended():
 
 def test_reply_to_a_close_says_where_a_further_sale_belongs():
     assert "Night 1 is closed. A further sale reopens it" in closed_text(1, ReaderNight(1, closed_ms=0))
-    assert "moved on to night 2" in (text := closed_text(1, ReaderNight(2))) and "reopens" not in text
+    assert "count towards night 2" in (text := closed_text(1, ReaderNight(2))) and "reopens" not in text
     assert "corrections" in (text := closed_text(1, ReaderNight(2, is_event_over=True))) and "night 2" not in text
 
 

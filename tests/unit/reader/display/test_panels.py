@@ -170,7 +170,7 @@ def test_new_wristband_is_issued_with_what_was_typed_or_with_nothing():
 def test_correction_is_for_the_wristband_that_was_looked_at(bar):
     bar.counter.ring(Operation.REISSUE, 2000, bytes(42), b"wristbnd")
     prompt = bar.live.current().panel
-    assert (prompt.title, prompt.amount) == ("SYNC BALANCE", "EUR 20.00") and "no other" in prompt.staff
+    assert (prompt.title, prompt.amount) == ("SYNC BALANCE", "EUR 20.00") and "same wristband" in prompt.staff
 
 
 def test_terminal_lists_till_commands_if_there_is_room(world):
@@ -203,7 +203,7 @@ def test_refund_done_before_a_restart_is_not_to_be_served(world, bar):
     enter_order(bar, 150, Operation.REFUND)
     bar.counter.hold(world.chip(2000), killed_before=Show)
     done = bar.show(bar.counter.restart()).panel
-    assert (done.title, done.amount) == ("ALREADY DONE", "EUR 1.50") and "not done again" in done.staff
+    assert (done.title, done.amount) == ("ALREADY DONE", "EUR 1.50") and "not repeated" in done.staff
 
 
 def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world, bar):

@@ -148,8 +148,8 @@ def test_bar_offers_cash_for_a_deposit_before_the_tap_and_a_tap_moves_nothing(wo
     bar, chip, abilities = world.counter("bar", Role.READER), world.chip(2000), Abilities(BAR, has_open_drawer=False)
     [armed], slots = ring(bar, *lines), list(chip.slots)
     line, panel = format_line(armed, EUR, abilities), steady_panel(bar.machine, EUR, abilities)
-    assert all(words in line for words in ("cannot go onto a wristband", "type 'cash'", "float 100", "to the till"))
-    assert "cannot go onto a wristband" in panel.staff and "wristband" not in panel.attendee
+    assert all(words in line for words in ("cannot credit wristbands", "type 'cash'", "float 100", "to a till"))
+    assert "cannot credit wristbands" in panel.staff and "wristband" not in panel.attendee
     assert transient_panel(order_notice(TapNotice.TAKE_AWAY, due(bar.machine)), EUR, abilities) is None
     [red] = reds(bar.hold(chip))
     assert "type 'cash'" in format_line(red, EUR, abilities) and chip.slots == slots and not bar.taps
@@ -161,7 +161,7 @@ def test_bar_says_before_the_first_tap_which_part_of_a_refund_is_in_cash(world):
     bar, chip, abilities = world.counter("bar", Role.READER), world.chip(2000), Abilities(BAR)
     ring(bar, BEER, CUP_BACK)
     bar.hold(chip)
-    [armed], warning = refund_lines(bar, BEER), "The other EUR 2.00 cannot go onto a wristband here"
+    [armed], warning = refund_lines(bar, BEER), "refund the other EUR 2.00 in cash: this bar cannot credit"
     assert warning in format_line(armed, EUR, abilities) and warning in steady_panel(bar.machine, EUR, abilities).staff
     assert warning not in told([armed]), "a till may credit it"
 

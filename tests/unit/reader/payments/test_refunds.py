@@ -129,7 +129,7 @@ def test_refund_has_its_own_cashier_and_a_supplement_directly_before_its_sale(wo
 @scenario
 def test_void_of_a_free_order_completes_at_once(world, bar):
     ring(bar, CUP, CUP_BACK)
-    assert "nothing to give back" in told(bar.void_last())
+    assert "nothing to refund" in told(bar.void_last())
     assert tenders(bar) == [[], []] and notices(bar.void_last()) == [TapNotice.NOTHING_TO_VOID]
 
 
@@ -139,10 +139,10 @@ def test_staff_choose_the_method_for_the_rest_that_no_payment_covers(world, bar)
     ring(bar, BEER, CUP_BACK)
     bar.hold(chip)
     refund_lines(bar, BEER)
-    assert "EUR 2.00 still to give back. Tap a wristband, or type 'cash'" in told(bar.hold(chip))
+    assert "EUR 2.00 still to refund. Tap a wristband, or type 'cash'" in told(bar.hold(chip))
     assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST] and not bar.stored
     [screen] = settled(bar.happens(Pay(CASH)))
-    assert shown(screen).staff == "Refund EUR 2.00 in cash. EUR 3.00 by wristband given back."
+    assert shown(screen).staff == "Refund EUR 2.00 in cash. Refunded: EUR 3.00 by wristband."
     assert tenders(bar)[1] == [(WRISTBAND, -300), (CASH, -200)]
 
 
@@ -176,13 +176,13 @@ def test_sale_is_not_refunded_again_while_a_refund_of_it_is_torn(world, bar):
 def test_guest_who_owes_money_for_a_refund_pays_in_parts_and_gets_change(world, bar):
     ring(bar, CUPS_BACK)
     bar.happens(Pay(CASH))
-    assert "The guest must pay EUR 12.00 back: take it from the guest" in told(bar.void_last())
+    assert "The guest must pay EUR 12.00 back: collect it" in told(bar.void_last())
     assert steady_panel(bar.machine, EUR, Abilities()).title == "REPAYMENT"
     assert not greens(bar.hold(world.chip(2000))), "a wristband on the reader is not charged by accident"
     assert "EUR 7.00 still to pay" in told(bar.happens(Pay(CASH, 500)))
     bar.restart()
     [screen] = settled(bar.happens(Pay(CASH, 1000)))
-    assert "EUR 12.00 paid back by the guest" in told([screen]) and screen.change_minor == 300
+    assert "EUR 12.00 repaid by the guest" in told([screen]) and screen.change_minor == 300
     assert (shown(screen).title, shown(screen).staff) == ("REPAID", "Change EUR 3.00.")
     assert tenders(bar)[1] == [(CASH, 500), (CASH, 700)]
 
@@ -195,7 +195,7 @@ def test_deposit_on_a_wristband_is_paid_back_by_that_wristband_or_by_another_met
     assert "repayment of EUR 12.00: the guest pays" in told(bar.void_last())
     assert notices(bar.hold(world.chip(2000))) == [TapNotice.NOT_THE_ONE_THAT_PAID]
     [green] = greens(bar.hold(chip))
-    assert (shown(green).title, shown(green).staff, balance(bar, chip)) == ("REPAID", "Hand nothing out.", 100)
+    assert (shown(green).title, shown(green).staff, balance(bar, chip)) == ("REPAID", "Nothing to hand over.", 100)
     ring(bar, CUPS_BACK)
     bar.hold(chip)
     other = world.counter("bar B")
@@ -216,21 +216,21 @@ def test_card_terminal_screens_of_a_refund_never_ask_for_a_charge(world, bar):
     assert "Refund of EUR 5.00 to the card" in told(bar.cancel())
     assert steady_panel(bar.machine, EUR, Abilities()).title == "CARD REFUNDED?"
     assert "was not refunded" in told(bar.happens(events.CardNotCharged()))
-    assert "DID refund" in told(bar.terminal_said(events.CardCharged(), bar.at_terminal[-1][1]))
+    assert "WAS refunded" in told(bar.terminal_said(events.CardCharged(), bar.at_terminal[-1][1]))
     bar.happens(Pay(CARD))
     [screen] = settled(bar.happens(events.CardCharged()))
-    assert fields(screen)[1]["change_minor"] == 0 and shown(screen).staff == "EUR 5.00 by card given back."
+    assert fields(screen)[1]["change_minor"] == 0 and shown(screen).staff == "Refunded: EUR 5.00 by card."
 
 
 @pytest.mark.parametrize(
     ("item", "method", "voids", "console", "page"),
     [
-        (BEER, CASH, True, "REFUNDED before the restart. Hand out EUR 5.00 in cash", "Hand out EUR 5.00 in cash"),
-        (CUP_BACK, CASH, False, "REFUNDED before the restart. Hand out EUR 2.00", "Hand out EUR 2.00 in cash"),
+        (BEER, CASH, True, "REFUNDED before the restart. Hand over EUR 5.00 in cash", "Hand over EUR 5.00 in cash"),
+        (CUP_BACK, CASH, False, "REFUNDED before the restart. Hand over EUR 2.00", "Hand over EUR 2.00 in cash"),
         (BEER, CARD, True, "REFUNDED before the restart. Do not refund it again", "Do not refund it again"),
-        (CUP_BACK, CASH, True, "REPAID by the guest", "do not take the money again. Hand nothing out"),
-        (BEER, WRISTBAND, True, "void of EUR 5.00 was DONE", "was DONE"),
-        (CUP_BACK, WRISTBAND, True, "repayment of EUR 2.00 was DONE", "was DONE"),
+        (CUP_BACK, CASH, True, "REPAID by the guest", "do not charge again. Nothing to hand over"),
+        (BEER, WRISTBAND, True, "void of EUR 5.00 was completed", "was completed"),
+        (CUP_BACK, WRISTBAND, True, "repayment of EUR 2.00 was completed", "was completed"),
     ],
 )
 def test_reminder_after_a_restart_tells_the_direction(world, bar, item, method, voids, console, page):
@@ -254,4 +254,4 @@ def test_reminder_after_a_restart_tells_the_direction(world, bar, item, method, 
     assert console in text and page in panel.staff and Choice.SERVED in panel.choices
     assert "serve " not in f"{text} {panel.staff}".lower()
     if method is WRISTBAND:
-        assert "DONE before" in told(bar.hold(chip))
+        assert "ALREADY DONE" in told(bar.hold(chip))

@@ -132,7 +132,7 @@ def test_voucher_is_rejected_where_its_redemption_is_known(world, bar):
     assert settled(pay(bar))
     for counter in (bar, other):
         [output] = pay(counter)
-        assert notices([output]) == [voucher.SPENT] and "used before: bar A, " in format_line(output, EUR)
+        assert notices([output]) == [voucher.SPENT] and "already been used (bar A, " in format_line(output, EUR)
         assert settled(counter.happens(Pay(CASH)))
     assert settled(pay(partitioned)), "it cannot know"
     assert not world.vouchers(world.view).used_twice()

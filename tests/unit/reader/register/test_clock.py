@@ -64,7 +64,7 @@ async def test_wrong_clock_warns_and_gives_usual_prices_until_it_is_set(stall, w
         send, shown = trio.open_memory_channel(4)
         nursery.start_soon(stall.clock.run, send.send_nowait, send.send_nowait)
         assert "follow this machine's local time" in await shown.receive()
-        assert "the usual prices apply" in (await shown.receive()).text
+        assert "Standard prices apply" in (await shown.receive()).text
         assert (stall.price(), stall.price("order @~ #1"), await stall.warnings()) == (450, 450, ["clock"])
         assert stall.price("order @~600 #1") == 300, "the guest pays what the page showed"
         stall.now_ms = PUBLISHED + HOUR

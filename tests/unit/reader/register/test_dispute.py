@@ -86,7 +86,7 @@ async def test_reissue_with_reimbursement_is_idempotent(tmp_path):
         command = f"reissue {scene.number} not {await scene.side_of(device, 'Bar B')}"
         order = await parse_account_command(command, device, None)
         assert order is not None and (order.operation, order.amount_minor) == (Operation.REISSUE, 1900)
-        assert "The venue reimburses EUR 6.00" in order.note and "manager" not in order.note
+        assert "EUR 6.00 reimbursed by the venue" in order.note and "manager" not in order.note
     async with open_device(scene.directory) as device:
         assert await parse_account_command(command, device, None) == order, "idempotent across a restart"
         assert await parse_account_command(f"reissue {scene.number}", device, None) == order
@@ -101,7 +101,7 @@ async def test_a_wristband_that_was_just_refused_needs_no_number_and_a_good_one_
         assert order is not None and order.amount_minor == 1300
         short_of_money = replace(refused, refusal=TapRefusal(DeclineReason.NOT_ENOUGH_BALANCE, "", ""))
         for last in (None, Balance(scene.band.card, 1, 1300), short_of_money, replace(refused, card=b"")):
-            with pytest.raises(CannotReissue, match="type the number"):
+            with pytest.raises(CannotReissue, match="enter the number"):
                 await parse_account_command("reissue", device, last)
 
 
@@ -125,9 +125,9 @@ async def test_reimbursement_after_a_reissue_can_only_increase(tmp_path):
             tap = new.propose(scene.desk, Operation.REISSUE, amount_minor, about=order.about)
             await device.append(Lane.MONEY, Kind.TAP, tap.encode())
             new.sealed = tap.written
-        with pytest.raises(CannotReimburse, match="moved already"):
+        with pytest.raises(CannotReimburse, match="already been moved"):
             await parse_account_command(own, device, None)
-        with pytest.raises(CannotReissue, match="moved to another one already"):
+        with pytest.raises(CannotReissue, match="has already been moved"):
             await parse_account_command(stolen, device, None)
         assert device.cards.account(new.card).balance_minor == 1900
         assert device.cards.conflicts(new.card) == ()

@@ -119,7 +119,7 @@ async def test_staff_can_reopen_a_register_closed_by_a_wrong_clock(tmp_path):
     bar.start, bar.on_ms, bar.day_ms = "second", 60_000, bar.day_ms + 300 * HOUR
     async with bar.open() as (_, fiscal):
         assert "type: clock was wrong" in (fiscal.obstacle() or "")
-        assert "takes orders as before" in fiscal.clock_was_wrong().text
+        assert "You can sell" in fiscal.clock_was_wrong().text
         assert fiscal.obstacle() is None
         assert "Nothing was changed" in fiscal.clock_was_wrong().text
         bar.later(24)

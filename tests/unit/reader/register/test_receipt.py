@@ -127,7 +127,7 @@ NIGHT: Final = (
         sale(411, [(GOODS, BEER, 1, 650, 2000)], {GIVEN: 0}, discount=650),
         ["1 Beer 0.00", "6.50 each, discount 6.50, VAT 20%, net 0.00"],
         ["TOTAL EUR 0.00", "VAT 20% on 0.00 0.00"],
-        ["Given free 0.00"],
+        ["Complimentary 0.00"],
     ),
     (
         sale(412, [(GOODS, FRIES, -1, 435, 1000)], {CASH: -435}, is_refund=True),

@@ -90,7 +90,7 @@ async def test_copies_end_at_four_digits(bar):
 async def test_full_queue_refuses_the_command(bar):
     async with bar.running(never_reads):
         await bar.sell(1)
-        with pytest.raises(LocalError, match="too much to do"):  # noqa: PT012
+        with pytest.raises(LocalError, match="printer is busy"):  # noqa: PT012
             for _ in range(100 * JOBS_MAX):
                 await bar.register.execute("print")
 

@@ -79,7 +79,7 @@ async def test_earlier_receipts_are_refunded_only_once_all_known_entries_are_bac
             bar.receive(second, 0, 1)
         bar.receive(*((second, 3) if missing == "gap" else (third,)))
         assert "cannot tell whether receipt 1 was refunded" in await bar.refusal("back 1")
-        assert "have not come back" in bar.recovery.alerts()[0].text
+        assert "Until it has synced" in bar.recovery.alerts()[0].text
         floor = bar.recovery.receipt_floor()
         await bar.device.append(Lane.MONEY, Kind.SALE, sale(floor + 1))
         assert (await bar.register.execute(f"back {floor + 1}")).order.total_minor == -650

@@ -100,7 +100,7 @@ def test_partial_refunds_sum_exactly_to_the_sale(seed):
         totals[line.rate] += line.net_minor
     assert not any(totals.values())
     assert sum(payment.amount_minor for payment in open_payments(history)) == 0
-    with pytest.raises(RegisterError, match="given back already"):
+    with pytest.raises(RegisterError, match="already been refunded"):
         back(history)
 
 
@@ -165,7 +165,7 @@ def test_partly_voided_tap_cannot_be_aborted_for_its_rest():
     band.issue(bar, 2000)
     tap = band.sell(bar, 910)
     history = sold(PricedOrder(b"", ((BEER, 2),)), Tender(WRISTBAND, 910, tap.tap_id))
-    with pytest.raises(RegisterError, match="lost the tap"):
+    with pytest.raises(RegisterError, match="lost the record of that payment"):
         back(history)
     void = band.tap(bar, Operation.VOID, 455, about=tap.tap_id)
     history = replace(history, taps={tap.tap_id: tap, void.tap_id: void})

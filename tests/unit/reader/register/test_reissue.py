@@ -116,7 +116,7 @@ async def test_unsigned_record_is_neither_charged_nor_moved(scene):
     scene.band.sell(scene.bar, 100)
     order = await scene.reissue()
     assert order.amount_minor == 1400
-    assert "? 5.00 paid at dead, taken off" in order.note
+    assert "payment of ? 5.00 at dead (deducted)" in order.note
 
 
 @pytest.mark.proves("S1.20")
@@ -130,11 +130,11 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path):
     first, new = cut_off.fork(1), Wristband(scene.venue, 3, bytes(16))
     order = await scene.reissue(first)
     assert order == NewOrder(Operation.REISSUE, 700, scene.band.sealed[:RECORD_BYTES], note=order.note)
-    assert "? 50.00 put on at cut off, not counted" in order.note
+    assert "top-up of ? 50.00 at cut off (not included)" in order.note
 
     new.tap(scene.bank, Operation.REISSUE, 700, about=order.about)
     async with scene.open_till(first, again=True) as device:
-        with pytest.raises(CannotReissue, match=r"moved to another one already. .* 50.00 put on at cut off"):
+        with pytest.raises(CannotReissue, match=r"has already been moved to another one. .* top-up of . 50.00 at cut off"):
             await parse_account_command(f"reissue {scene.number}", device, None)
     rest = await scene.reissue(cut_off, again=True)
     assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note)
@@ -142,7 +142,7 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path):
     new.tap(scene.bank, Operation.REISSUE, 5000, about=rest.about)
     async with scene.open_till(cut_off, again=True) as device:
         assert device.cards.standing(new.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.OPEN
-        with pytest.raises(CannotReissue, match=r"already\. Nothing was changed"):
+        with pytest.raises(CannotReissue, match=r"another one\. Nothing was changed"):
             await parse_account_command(f"reissue {scene.number}", device, None)
 
 
@@ -155,7 +155,7 @@ async def test_money_that_was_moved_twice_is_not_moved_on(scene):
     async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="replaced twice, at one and other"):
             await parse_account_command(f"reissue {wristband_number(new[0].card)}", device, None)
-        with pytest.raises(CannotReissue, match="moved to another one already"):
+        with pytest.raises(CannotReissue, match="has already been moved"):
             await parse_account_command(f"reissue {scene.number}", device, None)
     scene.band.top_up(scene.bank, 5000)
     order = await scene.reissue(again=True)
@@ -169,7 +169,7 @@ async def test_an_account_is_moved_once_and_an_empty_one_never(scene):
     async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="already"):
             await parse_account_command(f"reissue {scene.number}", device, None)
-        with pytest.raises(CannotReissue, match="no money left"):
+        with pytest.raises(CannotReissue, match="no balance to move"):
             await parse_account_command(f"reissue {wristband_number(empty.card)}", device, None)
 
 
@@ -184,14 +184,14 @@ async def test_aborted_charge_is_corrected_from_the_account(scene, is_small):
     async with scene.open_till() as device:
         order = await parse_account_command("correct", device, scene.enquiry())
         assert order == NewOrder(Operation.REISSUE, 2000, tap.written[:RECORD_BYTES], scene.band.card)
-        with pytest.raises(CannotReissue, match="hold the wristband"):
+        with pytest.raises(CannotReissue, match="tap the wristband"):
             await parse_account_command("correct", device, None)
         assert await parse_account_command("sale 6.50", device, None) is None
 
 
 async def test_a_wristband_that_shows_its_account_needs_no_correction(scene):
     async with scene.open_till() as device:
-        with pytest.raises(CannotReissue, match="shows all"):
+        with pytest.raises(CannotReissue, match="already up to date"):
             await parse_account_command("correct", device, scene.enquiry())
 
 
@@ -223,7 +223,7 @@ async def test_purchases_that_only_the_wristband_shows_are_never_reissued(scene,
 
     new = Wristband(scene.venue, 3, bytes(16) if is_small else None)
     new.tap(scene.bank, Operation.REISSUE, 1400, about=order.about)
-    with pytest.RaisesGroup(pytest.RaisesExc(CannotReissue, match="moved to another one already")):
+    with pytest.RaisesGroup(pytest.RaisesExc(CannotReissue, match="has already been moved")):
         await scene.reissue(again=True)  # Any other till has only the reissue's entry.
     async with scene.open_till(scene.dead, again=True) as device:
         account = device.cards.account(scene.band.card)
@@ -252,7 +252,7 @@ async def test_purchase_after_a_revocation_cutoff_is_withheld_only_if_the_wristb
     revoke(scene, scene.dead.device)
     assert (await scene.reissue(scene.dead)).amount_minor == 2000, "a stolen key can sign fictitious sales"
     async with scene.open_till(scene.dead, again=True) as device:
-        with pytest.raises(CannotReissue, match="cannot be corrected yet"):
+        with pytest.raises(CannotReissue, match="cannot be synced yet"):
             await parse_account_command("correct", device, scene.enquiry())
     scene.band.sell(scene.bar, 100)
     assert (await scene.reissue(scene.dead, again=True)).amount_minor == 1400
@@ -279,10 +279,10 @@ def test_a_number_names_one_wristband_or_says_why_not():
     assert wristband_number(one) == "3f9a-77c2"
     assert find_wristband("3F9A-77C2", [one]) == one
     assert find_wristband("3f9a77c200000002", [one, other]) == other
-    for number, why in (("3f9a", "no wristband's number"), ("3f9a-77cx", "no wristband's number")):
+    for number, why in (("3f9a", "not a wristband number"), ("3f9a-77cx", "not a wristband number")):
         with pytest.raises(NoSuchWristband, match=why):
             find_wristband(number, [one])
-    with pytest.raises(NoSuchWristband, match="no wristband 0000-0000 is known"):
+    with pytest.raises(NoSuchWristband, match="wristband 0000-0000 was not found"):
         find_wristband("0000-0000", [one])
     with pytest.raises(NoSuchWristband, match="3f9a77c200000001, 3f9a77c200000002"):
         find_wristband("3f9a-77c2", [one, other])

@@ -82,7 +82,7 @@ async def test_day_closes_without_paper_and_the_failure_offers_another_print(bar
         assert "Counted 56.50" in words(await bar.print("print z 1"))
     ((failure, screen),) = bar.problems
     assert screen == "0/own"
-    assert "no paper" in failure.text and "The day is closed" in failure.text and "type 'print z 1'" in failure.text
+    assert "out of paper" in failure.text and "The day is closed" in failure.text and "type 'print z 1'" in failure.text
     assert (failure.panel.sheet, failure.panel.offers) == (reply.panel.sheet, reply.panel.offers)
 
 

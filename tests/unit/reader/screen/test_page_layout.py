@@ -289,7 +289,7 @@ def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser):
         staff.touch("More", "Top up")
         staff.type("20")
         staff.touch("OK", "Top up 20.00")
-        staff.reads("This guest pays first")
+        staff.reads("Finish the current payment first")
         assert still.said == []
         still.says(Panel(Light.GREEN, "PAID", "EUR 7.50", choices=SELLS), 4)
         staff.touch("Top up 20.00")

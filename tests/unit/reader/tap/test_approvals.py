@@ -102,7 +102,7 @@ def test_simultaneous_requests_get_one_approval(site, chip):
     assert len(open_approvals(site)) == 1
     screens = [screen for till, copy in copies.items() for screen in till.hold(copy)]
     (_,), (red,) = greens(screens), reds(screens)
-    assert "EUR 500.00 of this wristband's balance is reserved" in red.refusal.staff
+    assert "EUR 500.00 of the balance is reserved" in red.refusal.staff
 
 
 @ON_BOTH_STORES
@@ -292,7 +292,7 @@ def test_cut_off_till_reissues_at_most_the_ceiling(site, chip):
     small, b.is_online = site.top_up(a, CEILING_MINOR), False
     assert b.reissue(small, site.world.chip(0)) == CEILING_MINOR
     assert not b.reissue(chip, site.world.chip(0))
-    assert "at a till that is online" in reds(b.screens)[-1].refusal.staff
+    assert "a till that is online" in reds(b.screens)[-1].refusal.staff
 
 
 def test_reissue_above_the_ceiling_is_approved_and_reserved(site, chip):

@@ -160,7 +160,7 @@ def test_a_clone_and_a_rolled_back_wristband_show_an_older_state_and_are_decline
     bar.sale(650)
     bar.hold(chip)
     assert declined(bar, clone, 500) is DeclineReason.OLDER_STATE
-    assert "it was used since, EUR 6.50 at bar A" in reds(bar.screens)[-1].refusal.staff
+    assert "EUR 6.50 at bar A" in reds(bar.screens)[-1].refusal.detail
     bar.hold(clone)
     assert reds(bar.screens)[-1].basket is None
 

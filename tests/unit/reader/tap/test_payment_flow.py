@@ -295,7 +295,7 @@ def test_cups_that_come_back_are_paid_in_cash_or_by_a_till_onto_a_wristband(worl
     assert greens(bar.hold(chip)) and balance(bar, chip) == 1200
     order(bar, -400)
     [given] = settled(bar.happens(Pay(CASH)))
-    assert format_line(given, EUR) == "GREEN  a beer: EUR 4.00 given back in cash"
+    assert format_line(given, EUR) == "GREEN  a beer: EUR 4.00 refunded in cash"
     assert tenders(bar) == [[(WRISTBAND, -200)], [(CASH, -400)]]
 
 

@@ -85,7 +85,7 @@ def test_order_that_stays_after_another_one_ended_is_named(world, bar):
     bar.hold(chip, away_after_write=True)
     bar.sale(500)
     screens = bar.hold(chip)
-    assert greens(screens) and notices(screens) == [TapNotice.STILL_ARMED] and "EUR 5.00 still waits" in render(screens)
+    assert greens(screens) and notices(screens) == [TapNotice.STILL_ARMED] and "EUR 5.00 is still waiting" in render(screens)
 
 
 @scenario
@@ -98,7 +98,7 @@ def test_invalid_command_ends_the_queued_order_but_keeps_the_confirmation(world,
     bar.sale(150)
     bar.hold(chip)
     output = render(bar.mistype())
-    assert "EUR 1.50 waits no more" in output and "EUR 6.50 is not finished" in output
+    assert "EUR 1.50 was cancelled" in output and "EUR 6.50 is not finished" in output
     assert isinstance(bar.machine.phase, ConfirmingServed)
     bar.served()
     assert isinstance(bar.machine.phase, Idle)
@@ -144,7 +144,7 @@ def test_cancelled_order_that_may_be_on_the_wristband_is_not_called_uncharged(wo
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
     output = render(bar.cancel())
-    assert "Nothing was charged" not in output and "may show it" in output and "correct" in output
+    assert "Nothing was charged" not in output and "still shows it" in output and "correct" in output
     assert balance(bar, chip) == 2000
 
 
@@ -169,10 +169,10 @@ def test_words_and_amounts_are_read_as_people_type_them(typed, command):
 @pytest.mark.parametrize(
     ("typed", "why"),
     [
-        ("sale 1.000", "thousands or decimals"),
+        ("sale 1.000", "is ambiguous"),
         ("sale 0", "more than zero"),
         ("sale", "enter an amount, like 12.50"),
-        ("sail 5", r"'sail 5': there are sale 6\.50, cancel, void and help$"),
+        ("sail 5", r"'sail 5': type 'help' for a list$"),
     ],
 )
 def test_invalid_command_is_rejected_with_the_reason(typed, why):

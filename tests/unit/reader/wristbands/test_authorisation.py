@@ -71,7 +71,7 @@ def test_payout_above_the_known_balance_needs_an_online_check(world, bar):
 def test_payout_is_declined_if_the_online_check_is_undecided(world, bar):
     bar.backing = SettlementStatus(check_state=OnlineCheckState.UNKNOWN_THERE, account_minor=0)
     (red,) = reds(perform(bar, world.chip(4000), Operation.PAYOUT))
-    assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED and "Hand nothing out" in red.refusal.staff
+    assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED and "Do not pay out" in red.refusal.staff
     assert "another payment" not in red.refusal.staff
 
 
@@ -80,7 +80,7 @@ def test_offline_payout_is_subject_to_the_offline_limits(world, bar):
     assert greens(perform(bar, world.chip(CEILING_MINOR), Operation.PAYOUT))
     (red,) = reds(perform(bar, world.chip(CEILING_MINOR + 1), Operation.PAYOUT))
     assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED
-    assert "Hand nothing out" in red.refusal.staff and "till" not in red.refusal.attendee
+    assert "Do not pay out" in red.refusal.staff and "till" not in red.refusal.attendee
 
 
 # -- Caps --------------------------------------------------------------------------------------------------------------
@@ -92,14 +92,14 @@ def test_till_keeps_its_cap_on_a_payout_whatever_the_service_answers(world, bar)
     bar.backing = SettlementStatus(response=approval(bar, rich, 1_000_000))
     (red,) = reds(perform(bar, rich, Operation.PAYOUT))
     assert red.refusal.reason is DeclineReason.OVER_TILL_CAP
-    assert "at most EUR 500.00 in one tap" in red.refusal.staff and "Hand nothing out" in red.refusal.staff
+    assert "payout limit of EUR 500.00" in red.refusal.staff and "Do not pay out" in red.refusal.staff
 
 
 def test_till_puts_no_more_on_a_wristband_than_its_cap(world, bar):
     assert greens(perform(bar, world.chip(0), Operation.TOP_UP, 10 * CAP_MINOR))
     for operation in (Operation.TOP_UP, Operation.ISSUE):
         (red,) = reds(perform(bar, world.chip(0), operation, 10 * CAP_MINOR + 1))
-        assert red.refusal.reason is DeclineReason.OVER_TILL_CAP and "in parts" in red.refusal.staff
+        assert red.refusal.reason is DeclineReason.OVER_TILL_CAP and "smaller amount" in red.refusal.staff
 
 
 VENUE = Venue("Caps")
@@ -208,7 +208,7 @@ def test_wristband_of_two_periods_ago_is_not_topped_up_where_nobody_can_renew_it
     world.terms = replace(world.terms, stated=ConfiguredLimits(period=2))
     bar.backing = SettlementStatus(is_reachable=False)
     (red,) = reds(perform(bar, chip, Operation.TOP_UP, 1000))
-    assert "has not heard of this wristband for too long" in red.refusal.staff
+    assert "offline for too long" in red.refusal.staff
     bar.backing = SettlementStatus(settled=True, is_reachable=False)
     assert greens(perform(bar, chip, Operation.TOP_UP, 1000))
 

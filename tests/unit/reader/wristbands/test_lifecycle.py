@@ -152,7 +152,7 @@ def test_a_new_wristband_is_issued_once_with_money_or_without(world, amount_mino
     before = list(chip.slots)
     bar.ring(Operation.ISSUE, 500)
     [red] = reds(bar.hold(chip))
-    assert red.refusal.reason is DeclineReason.ISSUED_ALREADY and "top it up" in red.refusal.staff
+    assert red.refusal.reason is DeclineReason.ISSUED_ALREADY and "top this one up" in red.refusal.staff
     assert chip.slots == before and balance(bar, chip) == amount_minor
     bar.ring(Operation.TOP_UP, 1000)
     assert greens(bar.hold(chip))[0].balance_minor == amount_minor + 1000
@@ -209,7 +209,7 @@ def test_aborted_sale_is_credited_and_a_till_corrects_the_wristband(world, bar, 
     [seen] = bar.hold(chip)
     assert isinstance(seen, Balance)
     assert (seen.balance_minor, seen.account.shortfall_minor) == (1350, 650)
-    assert "EUR 6.50 more than it shows" in balance_text.sentence(seen.card, seen.account, EUR)
+    assert "EUR 6.50 too little" in balance_text.sentence(seen.card, seen.account, EUR)
     bar.ring(Operation.REISSUE, 2000, seen.account.signed_record[:42], seen.card)
     [green] = greens(bar.hold(chip))
     assert (green.intent.amount_minor, green.balance_minor, balance(bar, chip)) == (650, 2000, 2000)

@@ -148,8 +148,8 @@ def test_refused_online_check_ends_the_order_with_its_reason(world, bar, verdict
 @pytest.mark.parametrize(
     ("backing", "message"),
     [
-        (SettlementStatus(is_reachable=False), "the office cannot be reached now"),
-        (SettlementStatus(check_state=OnlineCheckState.UNANSWERED), "the office has not answered"),
+        (SettlementStatus(is_reachable=False), "there is no connection"),
+        (SettlementStatus(check_state=OnlineCheckState.UNANSWERED), "the server has not responded"),
     ],
 )
 def test_unanswered_check_declines_the_sale_with_advice(world, bar, backing, message):

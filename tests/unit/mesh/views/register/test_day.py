@@ -45,7 +45,7 @@ def test_the_worked_z_report_comes_out_to_the_cent() -> None:
         ("Cash", "13.00", "17.35 in, 4.35 back"),
         ("Card", "4.60"),
         ("Staff", "6.50", "2"),
-        ("Gifts", "6.50", "1"),
+        ("On the house", "6.50", "1"),
         ("Float", "100.00"),
         ("To the safe", "-50.00"),
         ("Expected", "83.00"),
