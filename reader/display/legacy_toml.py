@@ -4,7 +4,8 @@ Its keys are single English sentences with numbered placeholders::
 
     "Serve {0}." = "{0} ausgeben."
 
-Each message id is split into sentences, and each sentence is looked up by its key. Displayed text is never parsed.
+Each message id is split into sentences, and each sentence is looked up by its key, in its current or an earlier
+wording. Displayed text is never parsed.
 """
 
 from __future__ import annotations
@@ -14,25 +15,16 @@ import json
 import re
 import tomllib
 from collections.abc import Iterable, Mapping
-from functools import cache
-from importlib.resources import files
 from typing import Final
 
-_SENTENCE_BREAK: Final = re.compile(r"(?<=[.?!]) +")
+from mesh.translations import check_placeholders
+from reader.display.reworded import fits, match_form, original_wording, previous_wording, split_sentences
+
 _PLACEHOLDER: Final = re.compile(r"\{\w+\}")
 _NUMBERED: Final = re.compile(r"\{[0-9]+\}")
 _HEADER: Final = (
     "# English = translation. {0}, {1} are values, and may change places. An empty translation stays English."
 )
-_SINGLE_KEYS: Final = (
-    "incl. VAT",
-    "This guest pays first.",
-    "Scan this with",
-    "How much goes on the new",
-    "Too many screens",
-    "The reader does not answer:",
-)
-"""Beginnings of the message ids that are one key although they contain a sentence break."""
 
 
 def parse(text: str, message_ids: Iterable[str]) -> dict[str, str]:
@@ -53,52 +45,44 @@ def parse(text: str, message_ids: Iterable[str]) -> dict[str, str]:
             starts = (json.dumps(key, ensure_ascii=False), key)
             number = next((number for number, line in enumerate(lines, 1) if line.startswith(starts)), 0)
             raise ValueError(f"line {number}: {error}") from error
-    converted = {english: " ".join(_convert(part, table) for part in _split(english)) for english in message_ids}
-    return {english: translated for english, translated in converted.items() if translated != english}
+    converted = {english: _convert_message(english, table) for english in message_ids}
+    return {english: translated for english, translated in converted.items() if translated}
 
 
 def template(message_ids: Iterable[str]) -> str:
     """Return a TOML file with every key and no translations."""
-    keys = dict.fromkeys(_key(sentence)[0] for english in message_ids for sentence in _split(english))
+    keys = dict.fromkeys(key_of(sentence) for english in message_ids for sentence in split_sentences(english))
     return "\n".join([_HEADER, *(f'{json.dumps(key, ensure_ascii=False)} = ""' for key in keys)]) + "\n"
 
 
-def check_placeholders(expected: set[str], found: set[str]) -> None:
-    if missing := expected - found:
-        raise ValueError(f"{', '.join(sorted(missing))} is missing")
-    if unknown := found - expected:
-        raise ValueError(f"{', '.join(sorted(unknown))} is not in the English sentence")
-
-
-def _split(message_id: str) -> list[str]:
-    return [message_id] if message_id.startswith(_SINGLE_KEYS) else _SENTENCE_BREAK.split(message_id)
-
-
-@cache
-def _released_wording() -> dict[str, str]:
-    return tomllib.loads(files("reader.display").joinpath("reworded.toml").read_text("utf-8"))
-
-
-def _key(sentence: str) -> tuple[str, list[str]]:
-    """Return a sentence's TOML key, and the named placeholders that its numbers stand for."""
-    released = _released_wording().get(sentence, sentence)
+def key_of(sentence: str) -> str:
+    """Return the sentence with numbered placeholders."""
     numbers = itertools.count()
-    return _PLACEHOLDER.sub(lambda _: f"{{{next(numbers)}}}", released), _PLACEHOLDER.findall(released)
+    return _PLACEHOLDER.sub(lambda _: f"{{{next(numbers)}}}", sentence)
+
+
+def _convert_message(english: str, table: Mapping[str, str]) -> str:
+    """Translate the wording of which the table lacks the fewest sentences. Return "" if it has none of them."""
+    candidates = []
+    for wording in dict.fromkeys((english, previous_wording(english))):
+        sentences = split_sentences(wording)
+        parts = [_convert(sentence, table) or _convert(original_wording(sentence), table) for sentence in sentences]
+        translated = " ".join(part or sentence for part, sentence in zip(parts, sentences, strict=True))
+        if any(parts) and fits(english, translated):
+            candidates.append((parts.count(""), match_form(translated, wording, english)))
+    return min(candidates, key=lambda candidate: candidate[0], default=(0, ""))[1]
 
 
 def _convert(sentence: str, table: Mapping[str, str]) -> str:
-    """Translate one sentence of a template. Its key may differ in an initial capital or a final full stop."""
-    key, placeholders = _key(sentence)
+    """Translate one sentence of a template, or return "". Its key may differ in an initial capital or a full stop."""
+    key, placeholders = key_of(sentence), _PLACEHOLDER.findall(sentence)
     variants = (key, key[:1].lower() + key[1:], key.removesuffix("."), f"{key}.")
     found = next(filter(table.get, variants), None)
     if found is None:
-        return sentence
-    translated = table[found]
-    if found[-1] != key[-1]:
-        translated = translated.removesuffix(".") + "." * key.endswith(".")
-    if key[0].isupper():
-        translated = translated[:1].upper() + translated[1:]
+        return ""
     # Numbered placeholders get their names. Other braces are literal in this format, so they are escaped.
     return re.sub(
-        r"\{([0-9]+)\}|[{}]", lambda match: placeholders[int(match[1])] if match[1] else match[0] * 2, translated
+        r"\{([0-9]+)\}|[{}]",
+        lambda match: placeholders[int(match[1])] if match[1] else match[0] * 2,
+        match_form(table[found], found, key),
     )
