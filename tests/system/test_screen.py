@@ -266,7 +266,7 @@ def test_page_offers_every_wristband_operation(device: Path, field: NfcField, br
         wristbands("Credit without receipt", "1.50")
         staff.touch("OK")
         staff.sees("green", "REFUNDED")
-        staff.reads("EUR 21.50Your balance: ")
+        staff.reads("Your balance: EUR 21.50")
         number = field.present_again(selling, staff)["wristband"]
         wristbands("Sync balance")
         staff.reads("already up to date")

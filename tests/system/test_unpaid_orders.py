@@ -192,7 +192,7 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
     staff.touch("Water")
     staff.reads("Add 4.00 to this order")
 
-    staff.touch("More", "Discount", "Gift", "Pay")
+    staff.touch("More", "Discount", "On the house", "Pay")
     assert register.paid() == 0
     staff.reads("Not paid: 5.00 · 1 Beer")
     staff.choose("Discard")
@@ -205,7 +205,7 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
     staff.choose("Discard")
 
     submit(staff, "Beer")
-    staff.touch("More", "Discount", "Gift", "Fries")
+    staff.touch("More", "Discount", "On the house", "Fries")
     staff.choose("Cancel")
     staff.touch("Pay")
     assert register.paid() == 0

@@ -13,7 +13,8 @@ POWER_CUT_SHARE = 0.1
 DISK_OPERATIONS_MAX = 16
 _MANNERS = {"in cash": "cash", "by card": "card", "by voucher": "voucher", "by wristband": "wristband"}
 _TO_THE_GUEST = re.compile(
-    r"(?i)refund of|payout of|void of|to give back|given back before|goes back|give it back|not refunded"
+    r"(?i)refund of|payout of|void of|still to refund|refunded before|not refunded"
+    r"|as it was paid|that paid:|by voucher: return"
 )
 
 
@@ -41,7 +42,7 @@ def cash_due(screen):
 
 def required_method(screen):
     """Return the method by which the screen says that a refund must go back, or None."""
-    named = re.search(r"goes back in (cash)|goes back on the (card)|paid by (voucher): give", screen.text)
+    named = re.search(r"in (cash), as it was paid|to the (card) that paid|paid by (voucher): return", screen.text)
     return named and named[named.lastindex]
 
 
@@ -116,7 +117,7 @@ class Visit:
                 if self._command in {"topup", "payout"} and not self._terminal_charged:
                     self.moved["cash"] += cash_due(screen)
             case "cancelled" | "part_credited":
-                self.moved.subtract(stated_payments(screen.text.partition("Give back")[2]))
+                self.moved.subtract(stated_payments(screen.text.partition("Refund ")[2]))
                 if "Return the voucher" in screen.text:
                     self.moved["voucher"] = 0
                 self.cancelled_in_ledger, self._is_over = screen.name == "part_credited", True
@@ -125,7 +126,7 @@ class Visit:
 
     def _read_completion(self, screen):
         self._is_over = self.completed = True
-        if "given back" in screen.text.lower():
+        if "refunded" in screen.text.lower():
             return  # The money went back step by step.
         stated = stated_payments(screen.text)
         if screen.name == "sold_before_restart":  # Staff work out the change themselves.

@@ -25,7 +25,7 @@ def test_sale_appears_in_every_report(method: PaymentMethod) -> None:
     label = PAYMENT_LABELS[method]
 
     text = " ".join(" ".join(z_report_lines(sales.day, HEADING, EUR)).split())
-    assert f"PAYMENTS {label} 6.50 Sum 6.50" in text
+    assert f"PAYMENTS {label} 6.50 Total 6.50" in text
     assert z_report_fields(sales.day, HEADING)["tenders"][method.name.lower()] == {"in_minor": 650, "back_minor": 0}
     row = dict(zip(*spreadsheet_rows([("bar", sales)], lambda digest, number: "", str, EUR), strict=True))
     assert (row["paid by"], row["amount"]) == (label.lower(), "6.50")

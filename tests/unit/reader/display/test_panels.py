@@ -84,7 +84,7 @@ def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_
     enter_order(bar, 650)
     shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.GREEN, "PAID", Sound.PAID)
-    assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "EUR 13.50Your balance: ")
+    assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "Your balance: EUR 13.50")
     offered = (*ORDERS, Choice.VOID, Choice.RECEIPT)
     assert shown.panel.choices == offered, "it can be taken back, or the next order rung up, while green"
     after = bar.later(5)

@@ -16,7 +16,7 @@ from reader.register.escpos import encode_drawer_kick, encode_receipt, translite
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, build_receipt
 
 COMMANDS: Final = re.compile(
-    rb"\x1b@|\x1c\.|\x1b[tEad].|\x1dVB.|\x1d\(k(?:\x04\x001A..|\x03\x001[CEQ].|..1P0.*?Entry 3fa4b2c1)",
+    rb"\x1b@|\x1c\.|\x1b[tEad].|\x1dVB.|\x1d\(k(?:\x04\x001A..|\x03\x001[CEQ].|..1P0.*?Ref. 3fa4b2c1)",
     re.DOTALL,
 )
 
@@ -31,7 +31,7 @@ def receipt_for(name: str) -> CustomerReceipt:
 def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
     content = (
         "Fête Bar 2 2026-07-04 21:10:05 Receipt 7 2 Bière 9.00 (4.50 each, VAT 20%) TOTAL EUR 9.00 VAT 20% on 7.50: "
-        "1.50 Cash 9.00 Entry 3fa4b2c1"
+        "1.50 Cash 9.00 Ref. 3fa4b2c1"
     ).encode()
     assert encode_receipt(receipt_for("Bière"), 32) == (
         b"\x1b@\x1c.\x1bt\x13"
@@ -44,10 +44,10 @@ def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
         b"4.50 each, VAT 20%, net 7.50\n"
         b"--------------------------------\n"
         b"\x1bE\x01TOTAL EUR                   9.00\n\x1bE\x00"
-        b"VAT 20% of 7.50 net         1.50\n"
+        b"VAT 20% on 7.50             1.50\n"
         b"--------------------------------\n"
         b"Cash                        9.00\n"
-        b"Entry 3fa4b2c1\n"
+        b"Ref. 3fa4b2c1\n"
         b"\x1ba\x01"
         b"\x1d(k\x04\x001A2\x00\x1d(k\x03\x001C\x05\x1d(k\x03\x001E0"
         b"\x1d(k" + bytes([len(content) + 3, 0]) + b"1P0" + content + b"\x1d(k\x03\x001Q0"

@@ -84,7 +84,7 @@ def test_paper_has_everything_that_a_ticket_needs():
         "                           3.20 VAT 10%, net 2.91 1 Fries                               4.35 VAT 10%, net "
         "3.95 ------------------------------------------ TOTAL EUR                            18.05 VAT 20% on 8.75 "
         "                  1.75 VAT 10% on 6.86                   0.69 Total VAT on 15.61                 2.44 "
-        "------------------------------------------ Wristband                            18.05 Entry 3fa4b2c1"
+        "------------------------------------------ Wristband                            18.05 Ref. 3fa4b2c1"
     )
 
 
@@ -143,7 +143,7 @@ NIGHT: Final = (
 def test_receipt_says_what_was_sold_and_how_it_was_paid(sold, lines, sums, paid):
     rows = [re.sub(" +", " ", row) for row in receipt_of(sold).text(50).split("\n")]
     rule = "-" * 50
-    assert rows[rows.index(rule) :] == [rule, *lines, rule, *sums, rule, *paid, "Entry 3fa4b2c1"]
+    assert rows[rows.index(rule) :] == [rule, *lines, rule, *sums, rule, *paid, "Ref. 3fa4b2c1"]
 
 
 def test_every_line_kind_and_payment_method_has_a_label():
@@ -215,15 +215,15 @@ def test_qr_text_contains_the_whole_receipt():
     assert receipt_of(WORKED_EXAMPLE).qr_text() == (
         "Forest Festival B07 Main stage bar 2026-07-04 21:10:05 Receipt 31 1 Lager 25 cl 3.50 (VAT 20%) 1 Wheat 25 cl "
         "3.50 (VAT 20%) 1 IPA 25 cl 3.50 (VAT 20%) 1 Lemonade 3.20 (VAT 10%) 1 Fries 4.35 (VAT 10%) TOTAL EUR 18.05 VAT "
-        "20% on 8.75: 1.75 VAT 10% on 6.86: 0.69 Total VAT on 15.61: 2.44 Wristband 18.05 Entry 3fa4b2c1"
+        "20% on 8.75: 1.75 VAT 10% on 6.86: 0.69 Total VAT on 15.61: 2.44 Wristband 18.05 Ref. 3fa4b2c1"
     )
 
 
 def test_order_with_too_many_lines_for_a_code_is_summed_up():
     lines: list[LineSpec] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
     assert receipt_of(sale(32, lines, {WRISTBAND: 21700})).qr_text() == (
-        "B07 Main stage bar 2026-07-04 21:10:05 Receipt 32 Lines: 40 TOTAL EUR 217.00 VAT 20% on 108.33: 21.67 VAT 10% "
-        "on 79.09: 7.91 Total VAT on 187.42: 29.58 Entry 3fa4b2c1"
+        "B07 Main stage bar 2026-07-04 21:10:05 Receipt 32 Items: 40 TOTAL EUR 217.00 VAT 20% on 108.33: 21.67 VAT 10% "
+        "on 79.09: 7.91 Total VAT on 187.42: 29.58 Ref. 3fa4b2c1"
     )
 
 
@@ -231,7 +231,7 @@ def test_largest_order_still_fits_a_code():
     lines: list[LineSpec] = [(GOODS, BEER, 1, AMOUNT_MINOR_MAX, rate) for rate in range(SALE_LINES_MAX)]
     heading = replace(HEADING, seller="生" * 500, register="生" * 500, sold_at="生" * 500, copy=99, offline=True)
     text = receipt_of(sale(2**32 - 1, lines, {CASH: SALE_LINES_MAX * AMOUNT_MINOR_MAX}), heading).qr_text()
-    assert len(text.encode()) <= QR_TEXT_BYTES_MAX and "Receipt 4294967295" in text and "Lines: 128" in text
+    assert len(text.encode()) <= QR_TEXT_BYTES_MAX and "Receipt 4294967295" in text and "Items: 128" in text
 
 
 def photograph(svg: str) -> bytes:

@@ -120,7 +120,7 @@ def test_refund_and_payout_at_a_till_name_their_cashier(bar, band):
     band.tap(bar.log, Operation.REFUND, 9000)
     band.tap(bar.log, Operation.PAYOUT, 9000)
     text = report(bar.days()[0])
-    assert text[text.index("CASHIERS") + 1 :][:3] == ["Ben 0.00 0", "Wristband refunds -90.00", "Paid out -90.00"]
+    assert text[text.index("CASHIERS") + 1 :][:3] == ["Ben 0.00 0", "Wristband refunds -90.00", "Payouts -90.00"]
 
 
 def test_supplement_describes_only_the_entry_that_follows_it(bar):
@@ -227,7 +227,7 @@ def test_vat_includes_taxed_deposits_and_excludes_untaxed_lines(bar):
     (day,) = bar.days()
     assert day.turnover.vat_minor == 11_176
     assert day.turnover.gross_minor + day.deposits_minor + day.tips_minor - day.taxed_extras_minor == day.sold_minor
-    assert {"19 % 700.00 588.24 111.76", "Sum 703.00 591.24 111.76", "Included in sales -200.00"} <= {*report(day)}
+    assert {"19 % 700.00 588.24 111.76", "Total 703.00 591.24 111.76", "Included in sales -200.00"} <= {*report(day)}
 
 
 @pytest.mark.parametrize("order", [1, -1])
