@@ -44,7 +44,7 @@ def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_A
         case events.OrderSettled():
             return payment_text.settled_line(screen, currency)
         case Red(card=card, account=account, refusal=refusal):
-            detail = refusal.detail and f"\n       ({refusal.detail})"
+            detail = refusal.detail and f"  [{refusal.detail}]"
             return f"RED    {decline_text(screen, abilities)}{detail}{assistance.text(card, account, currency)}"
         case Amber() | CommandRejected():
             return f"AMBER  {notice_text(screen, currency, abilities)}"

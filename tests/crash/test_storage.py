@@ -126,7 +126,7 @@ def test_too_many_open_taps_refuse_the_next_order_without_exiting(
         assert isinstance(await life.holds(other), Green)
         await life.types(NewOrder(Operation.SALE, SALE_MINOR))
         await life.holds(evening.band, TearPoint.WRITING, after_bytes=60)
-        assert "unresolved" in await refused(life, other)
+        assert "unfinished payments" in await refused(life, other)
         await sold(life, evening.band)  # Resolves the open tap.
         await sold(life, other)
 

@@ -31,9 +31,7 @@ def test_reader_that_starts_on_a_full_disk_says_on_its_page_that_it_is_closed(
     full = (require_program("prlimit"), "--fsize=1", "--")
     with Program("tests.support.processes.wrapper:enter", *full, READER, *options, "--screen", str(port)) as closed:
         place = closed.until("closed")
-        assert (
-            "Use another reader" in place["reason"] and "not indicate corruption or data loss" in place["reason"]
-        )
+        assert "Use another reader" in place["reason"] and "not indicate corruption or data loss" in place["reason"]
         shown = trio.run(page_of, place["port"], place["address"].rpartition("#")[2])
         assert (shown["light"], shown["word"], shown["choices"]) == ("amber", "CLOSED", [])
         assert "another bar" in shown["attendee"] and place["reason"] in shown["staff"]

@@ -167,7 +167,7 @@ def test_a_rolled_back_wristband_is_declined_naming_where_it_was_spent(bar: Read
     bar.present(band)
     reader.type("sale 6.50")
     red = outcome(reader)
-    assert red["reason"] == "older_state" and "EUR 6.50 at Bar " in red["staff"] and len(red["taps"]) == 1
+    assert red["reason"] == "older_state" and "EUR 6.50 at Bar " in red["detail"] and len(red["taps"]) == 1
 
 
 def test_status_reports_entries_and_links(bar: Reader, band: Path) -> None:
@@ -222,4 +222,4 @@ def test_ntag215_handles_payments_torn_writes_and_rollbacks(bar: Reader, band: P
     bar.present(band)
     reader.type("sale 1.00")
     red = outcome(reader)
-    assert red["reason"] == "older_state" and "EUR 6.50 at Bar " in red["staff"]
+    assert red["reason"] == "older_state" and "EUR 6.50 at Bar " in red["detail"]

@@ -173,7 +173,7 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with Program(STALL, *first, "--screen", "0") as register:
         register.until("screen")
         again = run(STALL, "open", directory, "--json")
-        assert again.returncode == 2 and "is already open" in again.stderr and "screen.html" in again.stderr
+        assert again.returncode == 2 and "is already running" in again.stderr and "screen.html" in again.stderr
         stop([register])
     return directory
 

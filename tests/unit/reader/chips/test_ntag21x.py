@@ -99,8 +99,8 @@ def test_missing_mac_key_or_configuration_is_explained(band):
     [
         ("0004030401000f03", "Ultralight AES"),
         ("0004030101000b03", "Ultralight EV1"),
-        ("00", "not known"),
-        ("", "not known"),
+        ("00", "unknown type"),
+        ("", "unknown type"),
     ],
 )
 def test_unsupported_chips_are_rejected_by_name(version, message):

@@ -178,10 +178,10 @@ def test_first_write_torn_at_any_byte_leaves_a_blank_card(count, garbage):
 @pytest.mark.parametrize(
     ("change", "error", "message"),
     [
-        ({"balance": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, r"at most EUR 167,?772\.15"),
+        ({"balance": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, r"is EUR 167,?772\.15"),
         ({"offline_spent": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, "Nothing was charged"),
         ({"seq": PACKED_SEQ_MAX + 1, "allowance_seq": PACKED_SEQ_MAX}, card.CardWornOut, "replace this wristband"),
-        ({"seq": PACKED_TAPS_MAX + 2, "allowance_seq": 1}, card.AllowanceUsedUp, "used 255 times"),
+        ({"seq": PACKED_TAPS_MAX + 2, "allowance_seq": 1}, card.AllowanceUsedUp, "255 payments"),
         ({"period": PACKED_PERIOD_MAX + 1}, card.AllowanceUsedUp, "Nothing was charged"),
     ],
 )

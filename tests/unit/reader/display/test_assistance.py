@@ -21,7 +21,7 @@ def test_till_shows_the_balance_and_both_branches_of_a_double_spend(world):
     red, number = refused(world.counter("till"), chip), wristband_number(chip.card)
     assert red.refusal.reason is DeclineReason.HELD
     rows = lines.format_line(red, EUR).splitlines()[1:]
-    assert rows[0].strip().startswith(f"Wristband {number}: account balance EUR 13.00. It was copied")
+    assert rows[0].strip().startswith(f"Wristband {number}: account balance EUR 13.00. This wristband was copied")
     assert [line.split("  ")[-1] for line in rows[1:3]] == ["EUR 1.00 at bar A", "EUR 2.00 at bar B, EUR 4.00 at bar B"]
     assert "'reissue not 1'" in rows[3]
     event, fields = lines.fields(red)

@@ -117,7 +117,7 @@ def test_paid_before_a_restart_stays_until_somebody_says_served(world, bar):
     bar.counter.hold(world.chip(2000), killed_before=Show)
     paid = bar.show(bar.counter.restart()).panel
     assert (paid.light, paid.title, paid.amount) == (Light.AMBER, "PAID: SERVE", "EUR 6.50")
-    assert paid.choices == (Choice.SERVED, *ORDERS) and "not charged again" in paid.staff
+    assert paid.choices == (Choice.SERVED, *ORDERS) and "paid before the restart" in paid.staff
     assert enter_order(bar, 300).title == "TO PAY"
     bar.show(bar.counter.cancel())
     assert bar.later(60) == paid
@@ -135,7 +135,7 @@ def test_wristband_used_since_asks_staff_about_the_goods_or_the_cash(world, bar,
     bar.show(bar.counter.restart())
     prompt = bar.show(bar.counter.hold(chip)).panel
     assert (prompt.light, prompt.title, prompt.choices) == (Light.AMBER, title, (Choice.SERVED, Choice.NOT_SERVED))
-    assert ("goods" in prompt.staff) is (operation is Operation.SALE)
+    assert ("served?" in prompt.staff) is (operation is Operation.SALE)
     if operation is Operation.SALE:
         assert bar.show(bar.counter.not_served()).panel.title == "REFUNDED"
 
@@ -203,7 +203,7 @@ def test_refund_done_before_a_restart_is_not_to_be_served(world, bar):
     enter_order(bar, 150, Operation.REFUND)
     bar.counter.hold(world.chip(2000), killed_before=Show)
     done = bar.show(bar.counter.restart()).panel
-    assert (done.title, done.amount) == ("ALREADY DONE", "EUR 1.50") and "not repeated" in done.staff
+    assert (done.title, done.amount) == ("ALREADY DONE", "EUR 1.50") and "Do not repeat" in done.staff
 
 
 def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world, bar):

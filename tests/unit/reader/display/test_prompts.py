@@ -98,7 +98,7 @@ def check_texts(state, screens, abilities, read, context):
         assert abilities.has_card_terminal or "'card'" not in text, text
         assert abilities.has_open_drawer or "'cash'" not in text or "float 100" in text, text
         assert not abilities.has_open_drawer or "float" not in text, text
-        assert "voucher" not in text.replace("by voucher", "") or "back" in text, text
+        assert "voucher" not in text.replace("by voucher", "") or "eturn the voucher" in text, text
         if ASKS_FOR_TAP.search(text):
             assert abilities.has_antenna, text
             if due(state) is not None:

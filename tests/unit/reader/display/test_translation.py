@@ -26,10 +26,12 @@ from mesh.views.register.day import add_entry
 from mesh.views.register.z_report import z_report_lines as report_lines
 from mesh.views.wristbands.number import find_wristband
 from reader.display import translation
+from reader.display.legacy_toml import key_of
 from reader.display.lines import notice_text
 from reader.display.panel_parts import Panel
 from reader.display.panels import steady_panel, transient_panel
 from reader.display.payment_panels import settled_panel
+from reader.display.reworded import fits, original_wording, previous_wording, split_sentences
 from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, summarise
 from reader.payments.abilities import Abilities
 from reader.register.receipt import ReceiptHeading, build_receipt
@@ -64,6 +66,10 @@ def texts_of(panel: Panel) -> Iterator[str]:
     yield from (panel.title, panel.attendee, panel.staff, *(name for name, _ in panel.offers))
 
 
+def wordings() -> set[str]:
+    return {wording for text in translation.message_ids() for wording in (text, previous_wording(text))}
+
+
 def test_template_is_current():
     assert set(translation.message_ids()) == {message.id for message in tool.extract() if message.id}, (
         "run: python -m tools.texts"
@@ -88,19 +94,21 @@ def test_english_start_up_does_not_import_babel():
 def test_every_displayed_key_of_the_released_german_file_is_still_used():
     data = (GERMAN / "german.toml").read_bytes()
     assert hashlib.sha256(data).hexdigest().startswith("ce599383be1d37ed"), "this is the file of release 68aeeda"
-    unused = tomllib.loads(data.decode()).keys() - tomllib.loads(translation.toml_template()).keys()
+    sentences = {one for text in wordings() for one in split_sentences(text)}
+    used = {key_of(wording) for sentence in sentences for wording in (sentence, original_wording(sentence))}
+    unused = tomllib.loads(data.decode()).keys() - used
     never_displayed = Path(__file__).with_name("unused_toml_keys.txt").read_text("utf-8").splitlines()[1:]
     assert unused == set(never_displayed), "list a reworded sentence in reader/display/reworded.toml"
 
 
-def test_reworded_sentences_keep_their_toml_keys():
-    reworded = tomllib.loads((tool.TREE / "reader/display/reworded.toml").read_text("utf-8"))
-    ids = translation.message_ids()
-    for current, original in reworded.items():
-        assert any(current in message_id for message_id in ids), current
-        assert set(re.findall(r"\{\w+\}", original)) <= set(re.findall(r"\{\w+\}", current))
+def test_reworded_table_lists_current_messages_with_their_placeholders():
+    sentences = tomllib.loads((tool.TREE / "reader/display/reworded.toml").read_text("utf-8"))
+    messages = sentences.pop("messages")
+    assert messages.keys() <= set(translation.message_ids())
+    for current, earlier in (messages | sentences).items():
+        assert fits(current, earlier), current
     panel = steady_panel(TapState(Idle(), ()), NO_CURRENCY, Abilities())
-    assert "connect it" in panel.staff and german_texts().translate(panel.staff).startswith("Dieses Gerät kennt")
+    assert german_texts().translate(panel.staff).startswith("Dieses Gerät kennt")
 
 
 def test_toml_converts_to_po_without_loss():

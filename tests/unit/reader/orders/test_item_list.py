@@ -16,7 +16,7 @@ from reader.orders.pricing import at_current_prices
 from tests.support.register.typed_orders import order, refund, sold
 
 NAMES = (
-    *("7 Up", "Helles 0,5 l", "Helles 0,3 l", "2 cl Rum", "Tip Top", "Baby Back", "Takeaway", "Gift", "Amount", "Beer"),
+    *("7 Up", "Helles 0,5 l", "Helles 0,3 l", "2 cl Rum", "Tip Top", "Baby Back", "Away", "Gift", "Amount", "Beer"),
     *("3 Tacos", "Tacos", "Weißbier", "Crêpe  sucrée", "\uff23\uff4f\uff4c\uff41", "Wein, rot, 0,2 l"),
     *("1664", "½ Hendl", "Menu 1", "X Wing", "@home", "Tip 5", "0,0 % Pils"),
 )
@@ -105,7 +105,7 @@ def test_quantity_separates_products_that_together_are_a_name():
 
 
 def test_keywords_and_numbers_from_the_page_are_never_names():
-    products = listed("Beer", "#1", "Gift", "Takeaway", "Tip 1.00")
+    products = listed("Beer", "#1", "Gift", "Away", "Tip 1.00")
     repeated = at_current_prices("order @0123456789abcdef~600 2 #1, away, gift, tip 1.00")
     priced = order(repeated.removeprefix("order "), *products)
     assert (priced.summary, priced.minute) == ("2 Beer", 720)

@@ -179,7 +179,7 @@ def test_vouchers_pay_for_goods_but_not_for_deposits_or_tips(world, bar):
     ring(bar, CUP, CUP)
     bar.happens(Pay(WRISTBAND, 50))
     [refusal] = redeem(bar, FIVE)
-    assert notices([refusal]) == [voucher.GOODS_ONLY] and "EUR 4.00 still to pay" in format_line(refusal, EUR)
+    assert notices([refusal]) == [voucher.GOODS_ONLY] and "remaining EUR 4.00" in format_line(refusal, EUR)
     assert "voucher number" not in steady_panel(bar.machine, EUR, Abilities()).choices
     ring(bar, BEER, CUP, TIP)
     assert notices(redeem(bar, TEN)) == [voucher.WORTH_MORE_THAN_GOODS]

@@ -201,7 +201,7 @@ async def test_page_reconnects_after_a_restart_with_the_same_key(bar, tmp_path):
     assert again.key == bar.endpoint.key
     for listener in again.listeners:
         await listener.aclose()
-    with pytest.raises(LocalError, match=rf"port {bar.endpoint.port} .* taken .* --screen PORT"):
+    with pytest.raises(LocalError, match=rf"port {bar.endpoint.port} .* in use .* --screen PORT"):
         await page_server.open_loopback_endpoint(tmp_path, bar.endpoint.port)
 
 

@@ -8,6 +8,7 @@ from mesh.core.kinds import Operation
 from mesh.core.offline_limits import Limit
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.views.wristbands.view import WristbandsView
+from reader.display.lines import fields, format_line
 from reader.tap.events import TapNotice
 from reader.tap.phases import Armed, Idle, Unfinished
 from reader.wristbands.authorisation import DeclineReason
@@ -149,7 +150,9 @@ def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(wor
     third = world.counter("bar D")
     assert declined(third, clone, 650) is DeclineReason.HELD
     [red] = reds(third.screens)
-    assert "bar A" in red.refusal.staff and "bar C" in red.refusal.staff and "EUR 6.50 at risk" in red.refusal.staff
+    assert red.refusal.staff.startswith("Do not serve. Send the guest to a till") and "entry" not in red.refusal.staff
+    assert all(words in red.refusal.detail for words in ("bar A (entry", "bar C (entry", "EUR 6.50 at risk"))
+    assert red.refusal.detail in format_line(red, EUR) and fields(red)[1]["detail"] == red.refusal.detail
     assert {tap.tap_id for tap in red.refusal.taps} == {bar.taps[0], far.taps[0]}
 
 

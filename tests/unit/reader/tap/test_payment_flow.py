@@ -155,7 +155,7 @@ def test_ledger_refunds_an_absent_wristband(world, bar):
     assert balance(bar, chip) == 1700
     bar.cancel()
     [screen] = bar.cancel()
-    assert notices([screen]) == [TapNotice.PART_CREDITED] and "correct" in format_line(screen, EUR)
+    assert notices([screen]) == [TapNotice.PART_CREDITED] and "syncs the balance" in format_line(screen, EUR)
     assert balance(bar, chip) == 2000 and isinstance(bar.machine.phase, Idle)
     bar.sale(100)
     assert greens(bar.hold(chip)), "the wristband remains usable"
@@ -211,7 +211,7 @@ def test_a_declined_card_leaves_the_order_to_be_paid_in_another_way(world, bar):
     order(bar, 650)
     bar.happens(Pay(CARD))
     [output] = bar.happens(events.CardNotCharged("it was refused"))
-    assert "not charged: it was refused" in format_line(output, EUR) and bar.half is None
+    assert "not charged EUR 6.50: it was refused" in format_line(output, EUR) and bar.half is None
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 650)]]
 
 

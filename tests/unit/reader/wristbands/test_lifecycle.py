@@ -139,7 +139,7 @@ def test_a_lost_wristband_is_replaced_and_dead(world, bar):
     assert greens(bar.hold(new))[0].balance_minor == 1350
     assert (balance(bar, lost), balance(bar, new), world.conflicts()) == (0, 1350, 0)
     assert declined(bar, lost, 100) is DeclineReason.REPLACED
-    assert "EUR 13.50 at bar A" in reds(bar.screens)[-1].refusal.staff
+    assert "EUR 13.50 at bar A" in reds(bar.screens)[-1].refusal.detail
 
 
 @pytest.mark.parametrize("is_small", [False, True])

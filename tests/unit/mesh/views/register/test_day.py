@@ -51,8 +51,8 @@ def test_the_worked_z_report_comes_out_to_the_cent() -> None:
         ("Expected", "83.00"),
         ("Counted", "82.50"),
         ("DIFFERENCE", "-0.50"),
-        ("before", "1234.56", "1246.56"),
-        ("after", "1280.66", "1301.36"),
+        ("Opening", "1234.56", "1246.56"),
+        ("Closing", "1280.66", "1301.36"),
     ):
         assert any(all(cell in line for cell in row) for line in report.splitlines()), (row, report)
     assert max(map(len, report.splitlines())) <= 60
