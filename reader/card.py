@@ -313,8 +313,8 @@ def check_capacity(record: WristbandRecord, currency: Currency) -> None:
     if record.seq - record.allowance_seq > PACKED_TAPS_MAX or record.period > PACKED_PERIOD_MAX:
         raise AllowanceUsedUp(
             _(
-                "try again when online, or replace this wristband: it has been offline for {taps} payments or {periods} "
-                "periods. Nothing was charged."
+                "try again when online, or replace this wristband: it has been offline for {taps} payments or "
+                "{periods} periods. Nothing was charged."
             ).format(taps=PACKED_TAPS_MAX, periods=PACKED_PERIOD_MAX)
         )
 

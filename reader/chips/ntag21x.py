@@ -130,7 +130,8 @@ class Ntag21xChip:
         if card is None:
             raise ChipRefused(
                 _(
-                    "connect this reader to another device first: it needs the venue configuration to read this wristband"
+                    "connect this reader to another device first: it needs the venue configuration to read "
+                    "this wristband"
                 )
             )
         if card.mac_key is None:

@@ -220,8 +220,8 @@ _PAYING_GUEST: Final[Mapping[AnyNotice, Message]] = {
     TapNotice.CARD_NOT_CHARGED: _("Try again, or cancel. {amount} was not refunded to the card{reason}."),
     TapNotice.SOLD_BEFORE_RESTART: _("{amount} was REFUNDED before the restart. {instruction} Then type 'served'."),
     TapNotice.CHARGED_AFTER_ALL: _(
-        "The last card WAS refunded after all. Do not refund it again. If the guest was refunded twice, charge the card "
-        "on the terminal."
+        "The last card WAS refunded after all. Do not refund it again. If the guest was refunded twice, charge the "
+        "card on the terminal."
     ),
 }
 """The staff texts that replace those of :data:`ORDER_NOTICES` when money goes to the guest."""

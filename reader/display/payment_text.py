@@ -34,8 +34,8 @@ _ASK_FOR_PAYMENT: Final = frozenset(
     {TapNotice.STILL_TO_PAY, TapNotice.FINISH_FIRST, TapNotice.CARD_NOT_CHARGED, TapNotice.TOO_MANY_PARTS}
 )
 _REPAID_BEFORE_RESTART: Final = _(
-    "{amount} was REPAID by the guest before the restart{payments}. Do not charge again. There is nothing to hand over: "
-    "type 'served'."
+    "{amount} was REPAID by the guest before the restart{payments}. Do not charge again. There is nothing to hand "
+    "over: type 'served'."
 )
 
 

@@ -231,8 +231,8 @@ class FiscalDeadline:
             ).format(deadline=deadline)
             return _reply(Light.AMBER, _("CALL THE OFFICE"), text)
         text = _(
-            "Connect this register, or call a courier, by {deadline}. It then stops taking orders until its sales reach "
-            "the tax service."
+            "Connect this register, or call a courier, by {deadline}. It then stops taking orders until its sales "
+            "reach the tax service."
         ).format(deadline=deadline)
         return _reply(Light.AMBER, _("SYNC BY {deadline}").format(deadline=deadline), text)
 

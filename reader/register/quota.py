@@ -14,8 +14,8 @@ from mesh.shell.devices.device import Device
 
 POLL_S: Final = 10.0
 NEARLY_USED: Final = _(
-    "Ask the office to enrol this reader again, and avoid restarting it. It is close to its transaction limit, at which "
-    "it stops taking orders."
+    "Ask the office to enrol this reader again, and avoid restarting it. It is close to its transaction limit, at "
+    "which it stops taking orders."
 )
 USED_UP: Final = _(
     "Use another reader: this one has reached its transaction limit. Leave it switched on, and ask the office to enrol "

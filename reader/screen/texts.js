@@ -133,7 +133,7 @@ export const TEXTS = {
     print: _("Print"),
     all: _("Refund all"),
     one: (name) => _("Refund {name}", { name }),
-    givenBack: _("refund"),
+    givenBack: _("(refund)"),
     amount: _("Amount"),
   },
   ask: {

@@ -30,8 +30,8 @@ def receipt_for(name: str) -> CustomerReceipt:
 
 def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
     content = (
-        "Fête Bar 2 2026-07-04 21:10:05 Receipt 7 2 Bière 9.00 (4.50 each, VAT 20%) TOTAL EUR 9.00 VAT 20% on 7.50: "
-        "1.50 Cash 9.00 Ref. 3fa4b2c1"
+        "Fête\nBar 2\n2026-07-04 21:10:05\nReceipt 7\n2 Bière 9.00 (4.50 each, VAT 20%)\nTOTAL EUR 9.00\n"
+        "VAT 20% on 7.50: 1.50\nCash 9.00\nRef. 3fa4b2c1"
     ).encode()
     assert encode_receipt(receipt_for("Bière"), 32) == (
         b"\x1b@\x1c.\x1bt\x13"

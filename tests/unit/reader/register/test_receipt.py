@@ -78,13 +78,29 @@ def test_lines_rates_and_total_agree_to_the_cent():
 
 def test_paper_has_everything_that_a_ticket_needs():
     assert receipt_of(WORKED_EXAMPLE).text(42) == (
-        "Forest Festival B07 Main stage bar 2026-07-04 21:10:05 Receipt 31 ------------------------------------------ 1 "
-        "Lager 25 cl                         3.50 VAT 20%, net 2.92 1 Wheat 25 cl                         3.50 VAT "
-        "20%, net 2.92 1 IPA 25 cl                           3.50 VAT 20%, net 2.91 1 Lemonade "
-        "                           3.20 VAT 10%, net 2.91 1 Fries                               4.35 VAT 10%, net "
-        "3.95 ------------------------------------------ TOTAL EUR                            18.05 VAT 20% on 8.75 "
-        "                  1.75 VAT 10% on 6.86                   0.69 Total VAT on 15.61                 2.44 "
-        "------------------------------------------ Wristband                            18.05 Ref. 3fa4b2c1"
+        "Forest Festival\n"
+        "B07 Main stage bar\n"
+        "2026-07-04 21:10:05\n"
+        "Receipt 31\n"
+        "------------------------------------------\n"
+        "1 Lager 25 cl                         3.50\n"
+        "VAT 20%, net 2.92\n"
+        "1 Wheat 25 cl                         3.50\n"
+        "VAT 20%, net 2.92\n"
+        "1 IPA 25 cl                           3.50\n"
+        "VAT 20%, net 2.91\n"
+        "1 Lemonade                            3.20\n"
+        "VAT 10%, net 2.91\n"
+        "1 Fries                               4.35\n"
+        "VAT 10%, net 3.95\n"
+        "------------------------------------------\n"
+        "TOTAL EUR                            18.05\n"
+        "VAT 20% on 8.75                       1.75\n"
+        "VAT 10% on 6.86                       0.69\n"
+        "Total VAT on 15.61                    2.44\n"
+        "------------------------------------------\n"
+        "Wristband                            18.05\n"
+        "Ref. 3fa4b2c1"
     )
 
 
@@ -213,17 +229,36 @@ def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(name, seller, re
 
 def test_qr_text_contains_the_whole_receipt():
     assert receipt_of(WORKED_EXAMPLE).qr_text() == (
-        "Forest Festival B07 Main stage bar 2026-07-04 21:10:05 Receipt 31 1 Lager 25 cl 3.50 (VAT 20%) 1 Wheat 25 cl "
-        "3.50 (VAT 20%) 1 IPA 25 cl 3.50 (VAT 20%) 1 Lemonade 3.20 (VAT 10%) 1 Fries 4.35 (VAT 10%) TOTAL EUR 18.05 VAT "
-        "20% on 8.75: 1.75 VAT 10% on 6.86: 0.69 Total VAT on 15.61: 2.44 Wristband 18.05 Ref. 3fa4b2c1"
+        "Forest Festival\n"
+        "B07 Main stage bar\n"
+        "2026-07-04 21:10:05\n"
+        "Receipt 31\n"
+        "1 Lager 25 cl 3.50 (VAT 20%)\n"
+        "1 Wheat 25 cl 3.50 (VAT 20%)\n"
+        "1 IPA 25 cl 3.50 (VAT 20%)\n"
+        "1 Lemonade 3.20 (VAT 10%)\n"
+        "1 Fries 4.35 (VAT 10%)\n"
+        "TOTAL EUR 18.05\n"
+        "VAT 20% on 8.75: 1.75\n"
+        "VAT 10% on 6.86: 0.69\n"
+        "Total VAT on 15.61: 2.44\n"
+        "Wristband 18.05\n"
+        "Ref. 3fa4b2c1"
     )
 
 
 def test_order_with_too_many_lines_for_a_code_is_summed_up():
     lines: list[LineSpec] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
     assert receipt_of(sale(32, lines, {WRISTBAND: 21700})).qr_text() == (
-        "B07 Main stage bar 2026-07-04 21:10:05 Receipt 32 Items: 40 TOTAL EUR 217.00 VAT 20% on 108.33: 21.67 VAT 10% "
-        "on 79.09: 7.91 Total VAT on 187.42: 29.58 Ref. 3fa4b2c1"
+        "B07 Main stage bar\n"
+        "2026-07-04 21:10:05\n"
+        "Receipt 32\n"
+        "Items: 40\n"
+        "TOTAL EUR 217.00\n"
+        "VAT 20% on 108.33: 21.67\n"
+        "VAT 10% on 79.09: 7.91\n"
+        "Total VAT on 187.42: 29.58\n"
+        "Ref. 3fa4b2c1"
     )
 
 

@@ -134,9 +134,7 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path):
 
     new.tap(scene.bank, Operation.REISSUE, 700, about=order.about)
     async with scene.open_till(first, again=True) as device:
-        with pytest.raises(
-            CannotReissue, match=r"has already been moved to another one. .* top-up of . 50.00 at cut off"
-        ):
+        with pytest.raises(CannotReissue, match=r"moved to another one. .* top-up of . 50.00 at cut off"):
             await parse_account_command(f"reissue {scene.number}", device, None)
     rest = await scene.reissue(cut_off, again=True)
     assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note)

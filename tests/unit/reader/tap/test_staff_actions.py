@@ -88,7 +88,8 @@ def test_order_that_stays_after_another_one_ended_is_named(world, bar):
     assert (
         greens(screens)
         and notices(screens) == [TapNotice.STILL_ARMED]
-        and "EUR 5.00 is still waiting" in render(screens)
+       
+    assert "EUR 5.00 is still waiting" in render(screens)
     )
 
 
