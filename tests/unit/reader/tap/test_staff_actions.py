@@ -85,12 +85,8 @@ def test_order_that_stays_after_another_one_ended_is_named(world, bar):
     bar.hold(chip, away_after_write=True)
     bar.sale(500)
     screens = bar.hold(chip)
-    assert (
-        greens(screens)
-        and notices(screens) == [TapNotice.STILL_ARMED]
-       
+    assert greens(screens) and notices(screens) == [TapNotice.STILL_ARMED]
     assert "EUR 5.00 is still waiting" in render(screens)
-    )
 
 
 @scenario
