@@ -58,11 +58,13 @@ def notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     text = _template(screen).format(
         amount=amount,
         # Translators: these two verbs fill {pay} in "{amount} still to {pay}".
-        pay=_("refund") if screen.operation in PAYS_GUEST else join(", ", (_("pay"), payments)),
+        pay=_("refund") if screen.operation in PAYS_GUEST else _("pay"),
         payments=payments and join("", (", ", payments)),
         reason=screen.note and join("", (": ", screen.note)),
         instruction=_next_step(screen, currency, abilities),
     )
+    if notice in {TapNotice.STILL_TO_PAY, TapNotice.FINISH_FIRST} and screen.operation not in PAYS_GUEST and payments:
+        text = sentences(text, _("Paid so far: {payments}.").format(payments=payments))
     if notice is TapNotice.STILL_TO_PAY and screen.operation not in PAYS_GUEST:
         text = sentences(text, _("'cancel' refunds what was paid."))
     if notice is TapNotice.CARD_NOT_CHARGED and screen.operation is Operation.SALE:

@@ -34,7 +34,7 @@ class Printer(NetworkPrinter):
     def print(self, register, command):
         """Return the printed receipt, passing over drawer pulses and Z reports."""
         register.request(command, "receipt")
-        return self.paper("Entry")
+        return self.paper("Ref.")
 
 
 def sell(register, amount):

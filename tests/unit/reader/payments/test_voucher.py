@@ -185,7 +185,7 @@ def test_vouchers_pay_for_goods_but_not_for_deposits_or_tips(world, bar):
     assert notices(redeem(bar, TEN)) == [voucher.WORTH_MORE_THAN_GOODS]
     assert "lose EUR 5.00" in steady_panel(bar.machine, EUR, Abilities()).staff
     [rest] = bar.happens(Pay(VOUCHER))
-    assert "EUR 3.00 still to pay" in format_line(rest, EUR) and "goods only" in format_line(rest, EUR)
+    assert "EUR 3.00 still to pay" in format_line(rest, EUR) and "do not cover deposits" in format_line(rest, EUR)
     assert notices(redeem(bar, FIVE)) == [voucher.GOODS_ONLY], "the goods are paid already"
     bar.happens(Pay(CASH))
     ring(bar, BEER, CUPS_BACK)
