@@ -30,7 +30,7 @@ def register(venue: Path, stack: ExitStack) -> Reader:
 @pytest.mark.proves("S3.3", "S3.4", "S3.12", "S3.14")
 def test_cash_drawer_reconciles_after_a_crash(register: Reader) -> None:
     register.start(nfc=False)
-    assert "not open" in register.request("cash")["reason"]
+    assert "open the drawer" in register.request("cash")["reason"]
     register.request("float 100")
     register.request("order 2 beer, 1 cup back")
     assert register.request("cash 20")["change_minor"] == 500
