@@ -95,7 +95,7 @@ def test_register_stops_after_a_day_and_resumes_on_acknowledgement(field: Field)
     field.goes_on(25)
     assert bar.request("cash", "paid")["receipt"] == 2, "an open order is finished"
     refused = bar.request("sale 6.50", "refused")["reason"]
-    assert "takes no new order" in refused and "tapmesh fiscal reset 'bar'" in refused
+    assert "takes no new orders" in refused and "tapmesh fiscal reset 'bar'" in refused
     bar.type("back 2")
     assert bar.request("cash", "paid")["amount_minor"] == -650, "what was sold can be taken back"
 

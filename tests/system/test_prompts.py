@@ -32,7 +32,7 @@ def test_deposit_goes_back_in_cash_and_reaches_the_z_report_and_the_ledger(tmp_p
     for line in ("topup 20", "refund 3", "payout", "issue", "correct", "reissue 3f9a-77c2 not 1"):
         bar.request("sale 1")
         refused = bar.request(line)
-        assert "not enrolled as a till" in refused["reason"] and refused["ended"]["amount_minor"] == 100
+        assert "send the guest to a till" in refused["reason"] and refused["ended"]["amount_minor"] == 100
     assert not {"topup", "card", "print"} & set(" ".join(bar.request("help", "help")["commands"]).split())
 
     prompt = bar.request("order 3 cup back, fries")["staff"]
