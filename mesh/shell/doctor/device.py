@@ -28,7 +28,7 @@ from mesh.shell.service.notice_text import roles, roles_text
 from mesh.shell.service.program import clock_warning
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
-from mesh.shell.service.status_text import format_duration
+from mesh.shell.service.status_text import format_duration, format_size
 from mesh.shell.storage.damage import MARKER_SUFFIX, explain_own_damage, explain_replica_damage
 from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
@@ -125,7 +125,7 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
         except StorageError as error:
             checks.append(from_error(name, error))
         else:
-            text = f"{entries:,} log entries, {size / 1000000.0:.1f} MB, intact"
+            text = f"{entries:,} log entries, {format_size(size)}, intact"
             checks.append(Diagnosis(name, Severity.GOOD, text, facts={"file": name, "entries": entries, "bytes": size}))
     return checks
 

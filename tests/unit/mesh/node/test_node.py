@@ -341,7 +341,11 @@ async def test_mistakes_in_set_up_name_their_cause(start, authority, tmp_path):
         Authority(tmp_path / "a")
     other = Authority.create(tmp_path / "other", "Other")
     async with start("a") as a:
-        for revoker, name, cause in (other, "b", "another mesh"), (authority, "d", "no member"), (authority, "a", "a;"):
+        for revoker, name, cause in (
+            (other, "b", "another mesh"),
+            (authority, "d", "no member"),
+            (authority, "a", "a is or would be revoked"),
+        ):
             with pytest.raises(LocalError, match=cause):
                 await revoker.revoke(name, a)
         cursor = Cursor()
