@@ -32,7 +32,7 @@ from tests.support.processes.programs import PATIENCE_S, Program, run, run_ok, u
 PAGE: Final = TREE / "docs" / "STALL.md"
 REPORT: Final = "mesh.commands.report:report"
 _FENCE: Final = re.compile(r"^```(?P<words>\S[^\n]*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
-_ANSWERS: Final = {"float": "in the drawer", "order": "take the payment", "cash": "GREEN", "count": "DIFFERENCE"}
+_ANSWERS: Final = {"float": "Opening float", "order": "take the payment", "cash": "GREEN", "count": "DIFFERENCE"}
 """The expected response to each typed order."""
 
 

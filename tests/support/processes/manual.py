@@ -33,7 +33,7 @@ NAMES: Final = {"settlement": "Settlement", "gate": "Gate", "bar-a": "Bar A", "b
 NFC_PORT: Final = 54321
 ANSWERS: Final = {
     "sign": "is signed in",
-    "float": "is in the drawer",
+    "float": "Opening float",
     "order": "tap a wristband",
     "cash": "change EUR 7.25",
     "close": "Night 1 is closed",
