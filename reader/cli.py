@@ -88,7 +88,8 @@ def run(
     with exit_on_error():
         translator = ENGLISH if texts is None else load_translator(texts, options.directory)
         screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
-        run_reader(replace(options, program="reader"), device_path, screens, equipment, Output(options.as_json))
+        options = replace(options, program="reader", own_catalogue=translator.own_catalogue)
+        run_reader(options, device_path, screens, equipment, Output(options.as_json))
 
 
 @reader.command("texts")

@@ -18,11 +18,12 @@ from mesh.limits import SETTINGS_BYTES_MAX
 from mesh.replication.frontier import entry_count
 from mesh.shell.service.program import Program, ProgramOptions, check_zone, device_options, run_program
 from mesh.shell.system.files import read_text_file, write_new_file
+from mesh.translations import LANGUAGES, load_catalogue
 
 
 @click.group()
 def courier() -> None:
-    """Carry logs between zones."""
+    """Carry logs between disconnected zones."""
 
 
 @courier.command()
@@ -36,7 +37,8 @@ def run(options: ProgramOptions) -> None:
 @courier.command("poster")
 @click.argument("settings", type=click.Path(path_type=Path, dir_okay=False))
 @click.option("--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="HTML file to create.")
-def poster_command(settings: Path, out: Path) -> None:
+@click.option("--texts", default="en", show_default=True, help="Language of the poster: en, de, fr, or a .po file.")
+def poster_command(settings: Path, out: Path, texts: str) -> None:
     """Create a poster with QR codes for the bars' Wi-Fi and the courier page.
 
     SETTINGS is the hostapd.conf of the bars' access points, which supplies the network name and password.
@@ -45,8 +47,9 @@ def poster_command(settings: Path, out: Path) -> None:
 
     with exit_on_error():
         text = read_text_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings")
-        write_new_file(out, render_poster(text).encode("utf-8"))
-    echo(f"{out}: print it, and hang it up at every bar")
+        poster = render_poster(text, load_catalogue(texts), texts if texts in LANGUAGES else "")
+        write_new_file(out, poster.encode("utf-8"))
+    echo(f"Wrote {out}. Print it and put it up at every bar.")
 
 
 async def _command_loop(program: Program) -> None:
@@ -85,9 +88,10 @@ async def emit_status(program: Program, event: str) -> None:
     )
     await device.replica.flushed()
     names = sorted(peer.name for peer in device.node.links.values())
+    connection = f"connected to {', '.join(names)}" if names else "no connection"
     program.emit(
         event,
-        f"in zone {zone}, carrying {entries} entries ({size / 1e6:.2f} MB), linked to {', '.join(names) or 'nobody'}",
+        f"in zone {zone}, carrying {entries} entries ({size / 1e6:.2f} MB), {connection}",
         zone=zone,
         entries=entries,
         bytes=size,

@@ -188,9 +188,7 @@ async function download({ name, bytes, bar, minor, safeMinor, since, open, urgen
 // Status 400: the chunk is corrupt, so drop it and download it again. 409: the device lacks the key, so keep it.
 async function onUploadRejected(chunk, error) {
   const isDamaged = error.status === 400;
-  remark = `${here.place} rejected a chunk from ${chunk.bar}: ${error.message}`;
-  if (error.status === 409) remark += " This phone keeps it. If this happens again, ask the office to run: tapmesh venue publish";
-  if (isDamaged) remark += ` Go to ${chunk.bar} once more: it has all of it.`;
+  remark = describeRejection(chunk, error);
   if (isDamaged) await deleteChunks([chunk.name]);
   if (error.status === 409) await mark(chunk.name, { locked: true });
   visit.rejectedName = chunk.name;
@@ -238,7 +236,7 @@ async function run() {
       waitMs = await visitDevice();
       [misses, failure] = [0, ""];
     } catch (error) {
-      if (error?.message !== "away") [failure, waitMs] = [error?.message ?? "The browser's storage failed.", POLL_CONNECTED_MS];
+      if (error?.message !== "away") [failure, waitMs] = [error?.message ?? _("The browser's storage failed."), POLL_CONNECTED_MS];
       else if (misses++) [here, failure] = [null, ""]; // A single lost response does not mean that the device is out of range.
       state = "";
     }
@@ -284,4 +282,5 @@ element("#save").addEventListener("click", save);
 element("#load").addEventListener("click", () => element("#file").click());
 element("#file").addEventListener("change", onFileChosen);
 
+renderLabels();
 initialise().then(run);

@@ -2,10 +2,6 @@
 // Errands: the urgent updates on this phone, and the zones or bars that still lack them (docs/spec/updates.md).
 // Devices assign them. The phone crosses off a stop once the summary of a device there shows the update's entries.
 
-const UPDATE_NOUNS = {
-  block: "wristband block", revocation: "revocation", fork: "fork proof", decision: "case decision", reissue: "wristband replacement",
-};
-
 // Each is { id, type, entries: [{ log, seq }], stops: [{ zone, bar, gate }], source }. A stop without a bar is a whole zone.
 let errands = [];
 
@@ -68,6 +64,13 @@ function destinations() {
 }
 
 function describeUpdates(some) {
-  const types = new Set(some.map(({ type }) => type)), noun = (types.size === 1 && UPDATE_NOUNS[some[0].type]) || "urgent update";
-  return some.length === 1 ? `1 ${noun}` : `${some.length} ${noun}s`;
+  const count = some.length, isUniform = some.every(({ type }) => type === some[0].type);
+  const [one, many] = new Map([
+    ["block", [_("1 blocked wristband"), _("{count} blocked wristbands", { count })]],
+    ["reissue", [_("1 replaced wristband"), _("{count} replaced wristbands", { count })]],
+    ["revocation", [_("1 revoked device"), _("{count} revoked devices", { count })]],
+    ["fork", [_("1 untrusted device"), _("{count} untrusted devices", { count })]],
+    ["decision", [_("1 manager's decision"), _("{count} manager's decisions", { count })]],
+  ]).get(isUniform && some[0].type) ?? [_("1 update"), _("{count} updates", { count })];
+  return count === 1 ? one : many;
 }

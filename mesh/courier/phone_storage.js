@@ -173,16 +173,18 @@ async function load(file) {
   try { head = JSON.parse(new TextDecoder().decode(data.subarray(0, end))); } catch { /* reported below */ }
   const isChunk = (chunk) => CHUNK_NAME.test(chunk?.name) && Number.isInteger(chunk.length) && chunk.length > 0;
   const isBundle = head?.tapmesh === "bundle" && head.version === 1 && typeof head.venue === "string" && Array.isArray(head.pieces);
-  if (!isBundle || !head.pieces.every(isChunk)) throw new Error(`${file.name} was not saved by this page. Nothing was loaded.`);
+  if (!isBundle || !head.pieces.every(isChunk)) throw new Error(_("{file} was not saved by this page. Nothing was loaded.", { file: file.name }));
   if (!venue) await openVenue(head.venue);
   let at = end + 1, count = 0;
-  const failure = (reason) => new Error(`${reason}: ${count} of ${head.pieces.length} chunks were loaded.`);
+  const progress = () => ({ file: file.name, count, total: head.pieces.length });
   for (const { length, ...fields } of head.pieces) {
-    if (at + length > data.length) throw failure(`${file.name} is incomplete`);
+    if (at + length > data.length) throw new Error(_("{file} is incomplete: only {count} of {total} parts were loaded. Save it again.", progress()));
     const chunk = { ...fields, venue: head.venue, gate: false }, parcel = data.slice(at, at += length).buffer;
-    if (!await (head.venue === venue ? storeChunk : writeChunk)(chunk, parcel)) throw failure("This phone is full");
+    if (!await (head.venue === venue ? storeChunk : writeChunk)(chunk, parcel)) {
+      throw new Error(_("This phone is full: only {count} of {total} parts of {file} were loaded. Free some space and load it again.", progress()));
+    }
     count += 1;
   }
   if (head.venue === venue) await importErrands(head.errands);
-  return `${count} chunks were loaded from ${file.name}.`;
+  return _("Loaded {file}.", { file: file.name });
 }

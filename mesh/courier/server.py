@@ -1,7 +1,7 @@
 """The HTTP server through which staff phones download and upload encrypted log chunks (parcels).
 
 ====  ==================  ==========================================================================================
-GET   /                   the courier page and its files
+GET   /                   the courier page and its files, in the language of the phone's browser
 GET   /here               this device's venue and name, and a digest that changes whenever its logs do
 POST  /carry              the phone's inventory; the response lists chunks to transfer or drop, and where to go next
 GET   /summary            the ranges of logs that this device stores
@@ -33,6 +33,7 @@ from mesh.courier.exchange import DeviceState, Inventory, VisitPlan, store_chunk
 from mesh.courier.key_chunks import is_key_range, key_chunks
 from mesh.courier.keyring import Keyring
 from mesh.courier.messages import describe_errands, describe_plan, parse_inventory, parse_summary_id
+from mesh.courier.page_catalogue import CATALOGUE_PATH, PageCatalogues
 from mesh.courier.parcels import ChunkName, UnknownKey, parse_chunk_name
 from mesh.courier.pickups import PickupQueue
 from mesh.courier.summaries import SUMMARY_BYTES_MAX, Summary, SummaryCache
@@ -66,8 +67,8 @@ _PARCEL_CONTENT_TYPE: Final = "application/octet-stream"
 _NO_CONTENT: Final = Response(HTTPStatus.NO_CONTENT, _PARCEL_CONTENT_TYPE, b"", headers=PAGE_HEADERS)
 _KEY_ALERT: Final = Alert(
     "bundle key",
-    "a device has no safe bundle key, so phones may need extra trips and older devices cannot read their chunks",
-    "run 'tapmesh venue publish' in the office, then send a phone round",
+    "the encryption key for couriers needs replacing: phones may need extra trips, and cannot deliver to older devices",
+    "run 'tapmesh venue publish' in the office, then send a courier to every zone",
 )
 
 
@@ -76,7 +77,7 @@ async def serve_phones(program: Program, at: Endpoint) -> None:
     listeners = await _listen(program, at)
     address = Endpoint(at.host, listeners[0].socket.getsockname()[1])
     program.emit("phones", f"PHONES http://{address}", address=f"http://{address}", port=address.port)
-    server = PhoneServer(program, confirms=program.options.heartbeats)
+    server = PhoneServer(program, confirms=program.options.heartbeats, own_catalogue=program.options.own_catalogue)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.log_pickups)
         await trio.serve_listeners(server.handle_connection, listeners, handler_nursery=nursery)
@@ -88,7 +89,7 @@ async def _listen(program: Program, at: Endpoint) -> list[trio.SocketListener]:
         try:
             return await trio.open_tcp_listeners(at.port, host=at.host)
         except OSError as error:
-            text = f"cannot serve phones at {at} yet ({error.strerror or error}); everything else works"
+            text = f"cannot serve phones at {at} yet ({error.strerror or error}); retrying in the background"
             if text != last_reported:
                 program.emit("note", text, text=text)
             last_reported = text
@@ -98,10 +99,13 @@ async def _listen(program: Program, at: Endpoint) -> list[trio.SocketListener]:
 class PhoneServer:
     """The courier endpoints of one running device. If it `confirms`, it signs CONFIRMATION entries during a visit."""
 
-    def __init__(self, program: Program, *, confirms: bool = False) -> None:
+    def __init__(
+        self, program: Program, *, confirms: bool = False, own_catalogue: Mapping[str, str] | None = None
+    ) -> None:
         self._program, self._device, self._confirms = program, program.device, confirms
         self.chunks = ChunkSource(program.device)
         self._files = load_files(__package__, FILES) | load_files("mesh.web", SHARED_FILES)
+        self._catalogues = PageCatalogues(self._files.values(), own_catalogue or {})
         self._limit = ConnectionLimit(PHONES_CONNECTIONS_MAX)
         device = program.device
         self._keyring = Keyring(
@@ -130,14 +134,17 @@ class PhoneServer:
             return error_response(HTTPStatus.FORBIDDEN, "cross-origin requests are not allowed")
         await self._device.precedence.yield_to_tap()
         try:
-            return await (self._get(request.path) if request.method == "GET" else self._post(request))
+            return await (self._get(request) if request.method == "GET" else self._post(request))
         except UnknownKey as error:
             # On this status the phone keeps the chunk, because another device may have the key.
             return error_response(HTTPStatus.CONFLICT, str(error))
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, str(error))
 
-    async def _get(self, path: str) -> Response:
+    async def _get(self, request: Request) -> Response:
+        path = request.path
+        if path == CATALOGUE_PATH:
+            return await self._catalogues.respond(request.headers.get("accept-language", ""))
         if path == "/here":
             return _json_response(self._describe_device())
         if path == "/summary":
@@ -245,7 +252,7 @@ class PhoneServer:
         self._pickups.add(phone, unsettled.difference(plan.want, plan.drop), is_downloading=is_downloading)
         self._pickup_queued.set()
         if self._pickups.set_arrived(phone, not unsettled):
-            text = f"all that phone {phone.hex()[:4]} carried has arrived, and the phone was notified"
+            text = f"all sales on courier phone {phone.hex()[:4]} are settled"
             self._program.emit("arrived", text, phone=phone.hex())
 
     async def log_pickups(self) -> None:
@@ -261,7 +268,7 @@ class PhoneServer:
                 continue
             await device.append(Lane.CONTROL, Kind.CARRIED, encode_pickup(pickup))
             bars = sorted({device.node.frontier.logs[log_id].genesis.certificate.name for log_id, _ in pickup.logs})
-            text = f"phone {pickup.phone.hex()[:4]} carries what {', '.join(bars)} sold"
+            text = f"courier phone {pickup.phone.hex()[:4]} is carrying sales from {', '.join(bars)}"
             self._program.emit("carried", text, phone=pickup.phone.hex(), bars=bars)
             await trio.sleep(CARRIED_INTERVAL_S)
 

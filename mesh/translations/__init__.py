@@ -37,6 +37,14 @@ def shipped_catalogue(language: str) -> Mapping[str, str]:
     return {} if language == "en" else parse_po(files(__package__).joinpath(f"{language}.po").read_text("utf-8"))
 
 
+def load_catalogue(name: str) -> Mapping[str, str]:
+    """Return a shipped language, or the contents of the PO file `name`. Raise a `LocalError` if it is invalid."""
+    try:
+        return shipped_catalogue(name) if name in LANGUAGES else parse_po(read_translation_file(Path(name)))
+    except ValueError as error:
+        raise BadTranslation(f"{name}, {error}") from error
+
+
 def read_translation_file(path: Path) -> str:
     """Return the text of a venue's own file, or raise a `LocalError`."""
     if not path.suffix and not path.exists():
@@ -44,7 +52,7 @@ def read_translation_file(path: Path) -> str:
     try:
         return decode_text(read_file(path, bytes_max=TEXTS_BYTES_MAX, meaning="the translation file"))
     except UnicodeDecodeError as error:
-        raise BadTranslation(f"{path.name} is not encoded in UTF-8. Nothing was started") from error
+        raise BadTranslation(f"{path.name} is not encoded in UTF-8: save it again as UTF-8") from error
 
 
 def parse_po(text: str) -> dict[str, str]:

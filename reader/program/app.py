@@ -101,7 +101,7 @@ async def serve(
     device.faults.add_source(fiscal.faults)
     send, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)
     attached = await open_equipment(device, lambda: venue.currency, send, equipment)
-    attached.register.translate = screens.texts.translate
+    attached.register.set_translator(screens.texts)
     app = _ReaderApp(program, radio, venue, journal, fiscal, attached, send)
     recovery = await open_recovery(device, journal.receipt)
     app.tap_loop.follow(recovery)

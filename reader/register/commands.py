@@ -29,8 +29,10 @@ from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
 from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
+from mesh.views.config.automerge_document import FiscalCountry
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
+from reader.display.translation import ENGLISH, Translator
 from reader.register.cashiers import Cashiers
 from reader.register.clock import CLOCK_IS_RIGHT, RegisterClock
 from reader.register.drawer import Drawer, RegisterError
@@ -66,20 +68,23 @@ class Register:
         self._device, self.drawer, self.currency, self._print_queue = device, drawer, currency, print_queue
         self._issuer = ReceiptIssuer(device, currency, print_queue)
         self._reports = RegisterReports(device, drawer, currency, print_queue)
+        self._translator = ENGLISH
         self._top_ups = TopUpReceipts(device, currency, print_queue)
         self.sightings, self.clock = Sightings(device), RegisterClock(device)
         self.cashiers = Cashiers(device, drawer)
         self.before_float: Callable[[], Awaitable[object]] | None = None
         """Called once a float has been accepted, and before it is recorded."""
 
-    @property
-    def translate(self) -> Translate:
-        """Translation for displayed and printed receipts and reports. Standard output stays English."""
-        return self._reports.translate
+    def set_translator(self, translator: Translator) -> None:
+        """Set the language of displayed and printed receipts and reports. Standard output stays English."""
+        self._translator, self._reports.translate = translator, translator.translate
 
-    @translate.setter
-    def translate(self, translate: Translate) -> None:
-        self._reports.translate = translate
+    async def receipt_language(self) -> Translate:
+        """Return the translation for a guest's receipt, which is French under French fiscal rules."""
+        config = self._device.venue.document()
+        if config is None or config.fiscal is not FiscalCountry.FR:
+            return self._translator.translate
+        return (await self._device.surroundings.in_thread(self._translator.in_french)).translate
 
     async def expected_cash(self) -> int:
         """Return the cash that should be in the drawer now, in minor units."""
@@ -130,7 +135,7 @@ class Register:
             case ["receipt" | "print" as verb, *typed] if "".join(typed) in {"topup", "top-up"} or (
                 not typed and await self._top_ups.has_only_top_ups()
             ):
-                return await self._top_ups.issue(screen, self.translate, prints=verb == "print")
+                return await self._top_ups.issue(screen, await self.receipt_language(), prints=verb == "print")
             case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
                 number = self._receipt_number(typed[0], needs_series=False) if typed else 0
                 return await self._receipt(number, screen, prints=verb == "print")
@@ -186,7 +191,7 @@ class Register:
 
     async def _receipt(self, number: int, screen: str, *, prints: bool) -> RegisterReply:
         recorded = await self._issuer.find_sale(number)
-        english, translated = await self._issuer.build(recorded, str, self.translate)
+        english, translated = await self._issuer.build(recorded, str, await self.receipt_language())
         status = ""
         if prints:
             copy = self._issuer.print(recorded, translated, self.cashiers.signer(screen))

@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
+from mesh.courier.cli import courier
 from mesh.courier.poster import BadAccessPointConfig, render_poster
 from mesh.shell.service.program import ACCESS_POINT
 from tests.support.network.lan import INTERFACE, Host, Lan
@@ -80,3 +82,12 @@ def test_poster_shows_the_escaped_ssid() -> None:
     assert "Bar; &quot;A&quot; &lt;b&gt;" in page and "http://192.168.84.1" in page
     with pytest.raises(BadAccessPointConfig, match=r"no poster was made"):
         render_poster("ssid=Bars\n")
+
+
+def test_poster_is_translated_by_language_or_file(tmp_path):
+    own = tmp_path / "nl.po"
+    own.write_text('msgid "Join the Wi-Fi"\nmsgstr "Wifi <kiezen>"\n', "utf-8")
+    for number, (texts, expected) in enumerate((("de", "WLAN"), (str(own), "Wifi &lt;kiezen&gt;"))):
+        out = tmp_path / f"{number}.html"
+        CliRunner().invoke(courier, ["poster", str(FILES / "wlan0.conf"), "--out", str(out), "--texts", texts])
+        assert expected in out.read_text("utf-8")

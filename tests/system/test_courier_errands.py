@@ -122,7 +122,7 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
 
     site.walk(page, MAIN)
     until_headline(page, f"GO TO {FOREST}")
-    assert "1 wristband block" in text(page, "#say")
+    assert "1 blocked wristband" in text(page, "#say")
     wait_until(lambda: site.backlogs() == [(FOREST, "block")])
     assert site.sell(site.forest, "clone", "sale 11.00") == "green", "the forest does not know yet"
     page.until("![...carried.values()].some((chunk) => chunk.open)")
@@ -130,7 +130,7 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
     assert site.follow(page) == [(FOREST, ""), (MAIN, "11.00")]
     for bar in (site.main, site.forest, site.truck):
         assert [site.sell(bar, copy, "sale 1.00") for copy in ("original", "clone")] == ["held", "held"], bar.name
-    assert "may still lack" not in text(page, "#remark")
+    assert "may not have reached" not in text(page, "#remark")
     assert (text(page, "#word"), text(page, "#sum")) == ("ARRIVED", "")
     wait_until(lambda: site.backlogs() == [])
 

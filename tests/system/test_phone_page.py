@@ -1,25 +1,17 @@
 """The courier page's instructions in Chromium. The page is loaded from files, and each test sets its state."""
 
 import json
-import re
 
 import pytest
 
+from mesh.translations import LANGUAGES
 from tests.support.browser.chromium import Chromium
-from tests.support.paths import TREE
+from tests.support.browser.courier_page import LOG, SALES, STATES, errand, open_courier_page, show_state
+from tests.support.browser.layout import wrong
 
 pytestmark = pytest.mark.full
-LOG = "ab" * 16
 HAS_UPDATE, LACKS_UPDATE = (f"{LOG}.0.{last}.{'0' * 16}\n" for last in (7, 6))
 LONG_NAME = "Campsite behind the second stage"
-SALES = {
-    "name": f"{LOG}.1.5.{'0' * 16}",
-    "bar": "Forest Bar",
-    "minor": 7500,
-    "safeMinor": 4550,
-    "open": True,
-    "taken": 0,
-}
 IS_CUT_OFF = """[...document.querySelectorAll('.word, .say, .rows')].some((one) => one.scrollWidth > one.clientWidth)
   || element('.say').scrollHeight > element('.say').clientHeight + 2"""
 
@@ -32,19 +24,7 @@ def browser(tmp_path_factory, require_program):
 
 @pytest.fixture
 def page(browser, tmp_path):
-    html = (TREE / "mesh/courier/phone.html").read_text(encoding="utf-8")
-    html = re.sub(r'"/(phone[\w.]+)"', rf'"{(TREE / "mesh/courier").as_uri()}/\1"', html)
-    (tmp_path / "phone.html").write_text(html.replace('"/look.css', f'"{TREE.as_uri()}/mesh/web/look.css'), "utf-8")
-    page = browser.open((tmp_path / "phone.html").as_uri(), 390, 844)
-    page.call("Page.bringToFront")
-    page.until("misses > 0")
-    page.run("visitDevice = () => new Promise(() => {}); isFirstUse = false; about = { currency: 'EUR' }")
-    page.run(f"openVenue({tmp_path.name!r})")
-    return page
-
-
-def errand(*stops, name="a", kind="block"):
-    return {"id": name, "type": kind, "entries": [{"log": LOG, "seq": 7}], "stops": list(stops), "source": "Gate"}
+    return open_courier_page(browser, tmp_path)
 
 
 def arrive(page, place, zone, summary, *, waited_ms=60_000, **device):
@@ -69,24 +49,37 @@ def test_page_names_every_stop_and_keeps_the_money_in_view(page, tmp_path):
     page.run(f"carried.set('sales', {json.dumps(SALES)})")
     word, _, say = shown(page, tmp_path / "three-stops.png")
     assert word == f"GO TO {LONG_NAME}"
-    assert "2 urgent updates" in say and "Then go to <b>lake</b> and Food Truck." in say and "to the gate too" in say
+    assert "2 updates" in say and "Then go to <b>lake</b> and Food Truck." in say and "sales to the gateway" in say
 
     page.run(f"setErrands({json.dumps([errand({'zone': 'main', 'gate': True})])})")
     assert shown(page, tmp_path / "gate.png") == [
         *("TO THE GATE", "29.50"),
-        "Take these sales and 1 wristband block to the gate in main now.",
+        "Take this phone to the gateway in zone main now, and keep this page open. Urgent: 1 blocked wristband.",
     ]
+
+
+@pytest.mark.parametrize(("language", "headline"), zip(LANGUAGES, ("ARRIVED", "ANGEKOMMEN", "ARRIVÉ"), strict=True))
+def test_no_state_is_clipped_in_any_language(browser, tmp_path, language, headline):
+    page, found = open_courier_page(browser, tmp_path, language), []
+    show_state(page, "arrived")
+    assert page.run("[document.documentElement.lang, element('#word').textContent]") == [language, headline]
+    for size in ((390, 844), (800, 480)):
+        page.resize(*size)
+        for name in STATES:
+            show_state(page, name)
+            found += [f"{size}, {name}: {one}" for one in wrong(page, ".rows, #remark, #help, #place")]
+    assert not found, "\n".join(found)
 
 
 def test_stop_is_crossed_off_only_by_a_bar_that_has_the_update(page, tmp_path):
     page.run(f"setErrands({json.dumps([errand({'zone': 'forest'})])})")
     arrive(page, "Forest Gateway", "forest", HAS_UPDATE, sells=False, waited_ms=0)
-    assert shown(page, tmp_path / "waiting.png")[0] == "Updating: stay here"
+    assert shown(page, tmp_path / "waiting.png")[0] == "Syncing: stay here"
     arrive(page, "Forest Gateway", "forest", HAS_UPDATE, sells=False)
     assert shown(page, tmp_path / "to-a-bar.png")[0] == "GO TO forest"
     arrive(page, "Forest Bar", "forest", LACKS_UPDATE, sells=True)
     word, _, say = shown(page, tmp_path / "go-back.png")
-    assert word == "GO BACK" and "again at Gate" in say
+    assert word == "GO BACK" and "back to Main Gate" in say
     arrive(page, "Bar of an older release", "forest", HAS_UPDATE)
     page.run("visit.unconfirmed = [{ bar: 'Spare 1' }]")
     assert shown(page, tmp_path / "unconfirmed.png")[0] == "Nothing to carry"

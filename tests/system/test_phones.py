@@ -59,7 +59,7 @@ def test_clone_is_declined_in_the_next_zone_after_a_phone_visit(bars: list[Bar],
     assert page.run("element('#sum').textContent") == "26.50"
     assert north.running.until("carried")["bars"] == ["bar north"]
     phone.walk()
-    until_headline(page, "No bar near")
+    until_headline(page, "No connection")
     phone.kill()
 
     phone.walk("south")
@@ -96,7 +96,7 @@ def test_damaged_chunks_and_foreign_files_are_rejected_with_a_message(bars: list
     page = phone.open()
     until_headline(page, "TO THE GATE")
     phone.walk()
-    until_headline(page, "No bar near")
+    until_headline(page, "No connection")
     page.run(
         "inStore('readonly', at => at('parcels').getAllKeys()).then(keys => Promise.all(keys.map(async key => {"
         "  const parcel = new Uint8Array(await get('parcels', key)); parcel[parcel.length - 9] ^= 1;"
@@ -106,7 +106,7 @@ def test_damaged_chunks_and_foreign_files_are_rejected_with_a_message(bars: list
     packed = "pack().then(async file => new File([await file.arrayBuffer()], 'carried'))"
     emptied = "deleteChunks([...carried.keys()]).then(() => openVenue(venue))"
     taken = page.run(f"{packed}.then(file => {emptied}.then(() => load(file)))")
-    assert (taken, page.run("carried.size")) == (f"{count} chunks were loaded from carried.", count)
+    assert (taken, page.run("carried.size")) == ("Loaded carried.", count)
     assert "not saved by this page" in page.run("load(new File(['beer'], 'prices.csv')).catch(error => error.message)")
     before = status(south.running)["entries"]
     phone.walk("south")
@@ -206,7 +206,7 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
     page.until("[...carried.values()].filter(piece => piece.urgent).length === 2")
     done_at(page, "north")
     phone.walk()
-    until_headline(page, "No bar near")
+    until_headline(page, "No connection")
     name = page.run("moneyChunks()[0].name")
     page.run(f"""(async () => {{
       const parcel = new Uint8Array(await get('parcels', [venue, {name!r}]));
@@ -227,7 +227,7 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
 
     # The phone was told "settled", but devices no longer have a valid acknowledgement, as after a ledger restore.
     phone.walk()
-    until_headline(page, "No bar near")
+    until_headline(page, "No connection")
     page.run(f"mark({name!r}, {{ open: false, safe: true, gate: true }})")
     until_headline(page, "ARRIVED")
     phone.walk("south")

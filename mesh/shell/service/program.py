@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field, fields
 from functools import partial, wraps
@@ -102,6 +102,8 @@ class ProgramOptions:
     metrics: Endpoint | None = None
     program: str = "node"
     """The program's name in its metrics. It is not an option: the command replaces it."""
+    own_catalogue: Mapping[str, str] | None = None
+    """The venue's own translation, for the courier page. It is not an option either."""
 
     def settings(self, *, zone_bound: bool) -> NetworkSettings:
         """Return the network settings. Without --listen, use a free port on the chosen interface or on all."""

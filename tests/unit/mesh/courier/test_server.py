@@ -14,10 +14,12 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.courier.server import REQUEST_BYTES_MAX, PhoneServer
+from mesh.courier.page_catalogue import PageCatalogues
+from mesh.courier.server import FILES, REQUEST_BYTES_MAX, PhoneServer
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.service.program import Program
+from mesh.web.pages import load_files
 from tests.support.factory import LogWriter, Wristband
 from tests.support.network.http_clients import ask
 from tests.support.processes.nodes import Enrolled, own_venue
@@ -62,6 +64,29 @@ async def test_page_uses_no_external_resources(server: Server) -> None:
     for path, marker in (("/", b"<!doctype html>"), ("/look.css", b"--paid"), ("/phone_storage.js", b"indexedDB")):
         status, body = await server.request("GET", path)
         assert status == 200 and marker in body and b"https://" not in body
+
+
+@pytest.mark.parametrize(
+    ("accepted", "language", "arrived"),
+    [
+        ("de-CH,de;q=0.9,en;q=0.8", "de", "ANGEKOMMEN"),
+        ("nl-BE, FR;q=0.8, en;q=0.5", "fr", "ARRIVÉ"),
+        ("en-GB,de;q=0.5", "en", None),
+        ("fry,deu", "en", None),
+        ('"; ../', "en", None),
+    ],
+)
+async def test_page_gets_only_its_own_messages_in_the_browsers_language(server, accepted, language, arrived):
+    status, body = await server.request("GET", "/phone_catalogue.js", **{"accept-language": accepted})
+    assert status == 200 and body.startswith(f'const LANGUAGE = "{language}",'.encode())
+    translations = dict(json.loads(body[body.index(b"[") : body.rindex(b")")]))
+    assert translations.get("ARRIVED") == arrived and "PAID" not in translations and len(body) < 12_000
+
+
+async def test_venues_own_file_serves_phones_whose_language_is_not_shipped():
+    catalogues = PageCatalogues(load_files("mesh.courier", FILES).values(), {"ARRIVED": "AANGEKOMEN"})
+    assert b"AANGEKOMEN" in (await catalogues.respond("nl-NL,nl;q=0.9,en;q=0.8")).body
+    assert b"AANGEKOMEN" not in (await catalogues.respond("en-GB")).body
 
 
 @pytest.mark.parametrize(

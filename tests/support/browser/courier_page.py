@@ -1,0 +1,87 @@
+"""The courier page without a device, for tests and screenshots that set its state."""
+
+import json
+import re
+
+import trio
+
+from mesh.courier.page_catalogue import CATALOGUE_PATH, PageCatalogues
+from mesh.courier.server import FILES
+from mesh.web.pages import SHARED_FILES, load_files
+
+LOG = "ab" * 16
+SALES = {
+    "name": f"{LOG}.1.5.{'0' * 16}",
+    "bar": "Forest Bar",
+    "minor": 7500,
+    "safeMinor": 4550,
+    "open": True,
+    "taken": 0,
+}
+
+
+def open_courier_page(browser, directory, language="en"):
+    """Open the page from files in `directory`, as a device serves it to a browser with this language."""
+    served = load_files("mesh.courier", FILES) | load_files("mesh.web", SHARED_FILES)
+    served[CATALOGUE_PATH] = trio.run(PageCatalogues(served.values(), {}).respond, language)
+    html = re.sub(rb'(src|href)="/', rb'\1="', served.pop("/").body)
+    (directory / "phone.html").write_bytes(html)
+    for path, response in served.items():
+        (directory / path[1:]).write_bytes(response.body)
+    page = browser.open((directory / "phone.html").as_uri(), 390, 844)
+    page.call("Page.bringToFront")
+    page.until("misses > 0")
+    page.run("visitDevice = () => new Promise(() => {}); isFirstUse = false; about = { currency: 'EUR' }")
+    page.run(f"openVenue({directory.name!r})")
+    return page
+
+
+def errand(*stops, name="a", kind="block"):
+    return {"id": name, "type": kind, "entries": [{"log": LOG, "seq": 7}], "stops": list(stops), "source": "Main Gate"}
+
+
+_BAR = {"place": "Lakeside Terrace Bar", "zone": "campsite", "can_seal": True}
+_GATEWAY = {"place": "Main Gate", "zone": "main", "can_seal": True, "forwards": True, "sells": False}
+_CARGO = [SALES | {"minor": 1_288_850}, SALES | {"name": SALES["name"].replace("ab", "cd"), "bar": _BAR["place"]}]
+_FAR = {"zone": "forest stage"}
+_MANY = errand(_FAR, {"zone": "lake"}, {"zone": "main", "bar": "Food Truck"}, kind="decision")
+STATES = {
+    "first use": {"isFirstUse": True},
+    "nothing to carry": {"here": _BAR},
+    "downloading": {"here": _BAR, "visit": {}, "transfers": [one | {"direction": "download"} for one in _CARGO]},
+    "syncing": {"here": _BAR, "visit": {}, "transfers": [{"direction": "upload", "bytes": 12_400_000}]},
+    "to the gateway": {"here": _BAR, "cargo": _CARGO},
+    "on the way": {"cargo": _CARGO},
+    "not all fit": {"here": _BAR, "cargo": _CARGO, "visit": {"isSynced": True, "leftBehind": True}, "isFull": True},
+    "uploading": {"here": _GATEWAY, "cargo": _CARGO, "visit": {}, "transfers": [_CARGO[0] | {"direction": "upload"}]},
+    "delivered": {"here": _GATEWAY, "cargo": [one | {"gate": True} for one in _CARGO]},
+    "arrived": {"here": _GATEWAY, "cargo": [one | {"open": False} for one in _CARGO]},
+    "go to a zone": {"here": _GATEWAY, "errands": [errand(_FAR)]},
+    "go to a bar": {"errands": [errand({"zone": "campsite", "bar": _BAR["place"]}, kind="revocation")]},
+    "three stops": {"cargo": _CARGO, "errands": [_MANY, _MANY | {"id": "b"}]},
+    "five stops": {"errands": [_MANY, errand(_FAR, {"zone": "north"}, {"zone": "south"}, name="b")]},
+    "one trip": {"cargo": _CARGO, "errands": [errand({"zone": "main", "gate": True}, kind="reissue")]},
+    "confirming": {"here": _BAR, "visit": {"isSynced": True, "changedAt": 1e12}, "errands": [errand(_BAR)]},
+    "go back": {"here": _BAR, "errands": [errand(_BAR)]},
+    "unconfirmed": {"here": _BAR, "visit": {"isSynced": True, "hasDelivered": True, "unconfirmed": [{"bar": "Spare"}]}},
+    "failed": {"here": _BAR, "cargo": _CARGO, "failure": "the request is too large."},
+    "damaged data": {"here": _BAR, "rejection": 400},
+    "key warnings": {"here": _BAR | {"key_needs_repair": True}, "cargo": _CARGO, "rejection": 409},
+    "no key or storage": {"here": _BAR | {"can_seal": False}, "hasStorage": False},
+}
+"""Every state of the page, with long names and large amounts."""
+_SHOW = """((given) => {
+  ({ here = null, visit = { isSynced: true }, transfers = [], errands = [] } = given);
+  ({ failure = "", isFirstUse = false, hasStorage = true } = given);
+  carried = new Map((given.cargo ?? []).map((chunk) => [chunk.name, chunk]));
+  inMemory.clear();
+  if (given.isFull) inMemory.set(given.cargo[0].name, null);
+  const message = given.rejection === 400 ? "the chunk was modified in transit or does not match its name."
+    : "the chunk is encrypted under a key that this device has not received.";
+  remark = given.rejection ? describeRejection({ bar: "Forest Bar" }, { status: given.rejection, message }) : "";
+  render();
+})"""
+
+
+def show_state(page, name):
+    page.run(f"{_SHOW}({json.dumps(STATES[name])})")
