@@ -29,12 +29,15 @@ export function orderLines(app) {
   return [...lines, ...(order.less ? [note(TEXTS.less[order.less])] : []), ...order.withdrawn.map((name) => note(TEXTS.withdrawn(name)))];
 }
 
+// A headline in mixed case stays as it is, because German capitalises nouns.
+const toSentenceCase = (word) => (word === word.toUpperCase() ? word.slice(0, 1) + word.slice(1).toLowerCase() : word);
+
 function readerFace(app) {
   const { light, word, amount, attendee, staff, part, table, qr } = app.state, actions = cardActions(app);
   if (app.isDismissed && qr) return { actions };
   return {
     light, sum: amount, guest: attendee, part, table, qr, actions,
-    word: light === "plain" ? word.slice(0, 1) + word.slice(1).toLowerCase() : word,
+    word: light === "plain" ? toSentenceCase(word) : word.toUpperCase(),
     staff: app.isOwn ? staff : TEXTS.otherScreen,
   };
 }

@@ -1,0 +1,62 @@
+"""No verdict, action or button is clipped on the smallest supported display, in any shipped language."""
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from mesh.translations import LANGUAGES
+from reader.display.panel_parts import CheckoutStatus, NightStatus, ScreenState
+from reader.display.translation import load_translator
+from reader.screen.page_protocol import encode_state
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.scripted_page import EUR, still_page
+from tests.support.register.price_lists import products
+from tests.support.register.verdicts import AMOUNT, all_verdicts, with_long_values
+
+pytestmark = pytest.mark.full
+FIND_CLIPPED = """((states) => states.flatMap((data) => {
+  reader.onmessage({ data });
+  const card = document.querySelector(".card").getBoundingClientRect();
+  const isClipped = (part) => {
+    const box = part.getBoundingClientRect(), frame = part.closest(".across .face")?.getBoundingClientRect() ?? card;
+    const isTooHigh = part.matches(".say") && part.scrollHeight > part.clientHeight + 2;
+    return isTooHigh || part.scrollWidth > part.clientWidth + 2
+      || box.top < frame.top - 2 || box.bottom > frame.bottom + 2 || box.right > card.right + 2;
+  };
+  const parts = [...document.querySelectorAll(".card :is(.word, .sum, .say, .note, button)")];
+  return parts.filter((part) => part.offsetParent && isClipped(part)).map((part) => part.textContent);
+}))"""
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory, require_program):
+    with Chromium(require_program("chromium"), tmp_path_factory.mktemp("profile")) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def verdicts():
+    return all_verdicts()
+
+
+def encode(panel, translator):
+    panel = replace(panel, amount=panel.amount and AMOUNT, offers=tuple((name, "x") for name, _ in panel.offers))
+    panel = replace(panel, progress=panel.progress and (650, 19500), cash_minor=None)
+    checkout = CheckoutStatus(cash_due_minor=EUR.parse(AMOUNT) if "cash" in panel.choices else None)
+    state = ScreenState(2, panel, None, "", EUR, 60, checkout=checkout, night=NightStatus(""))
+    return encode_state(state, lambda text: with_long_values(translator.translate(text)))
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_no_verdict_is_clipped_at_800x480(browser, verdicts, language):
+    translator = load_translator(language, Path())
+    states = sorted({encode(panel, translator) for panel in verdicts})
+    assert len(states) > 200
+    # With a price list and a guest opposite, each side has only a sixth of the display.
+    with still_page(browser, products(8), size=(800, 480), texts=translator) as still:
+        clipped = still.page.run(f"{FIND_CLIPPED}({json.dumps(states)})")
+        assert not clipped, "\n".join(sorted(set(clipped)))
+        too_long = encode(replace(verdicts[0], staff="Do not serve. " * 60), translator)
+        assert still.page.run(f"{FIND_CLIPPED}({json.dumps([too_long])})"), "the check must notice clipping"
