@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from mesh.translations import LANGUAGES
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.courier_page import LOG, SALES, STATES, errand, open_courier_page, show_state
 from tests.support.browser.layout import wrong
@@ -58,7 +57,7 @@ def test_page_names_every_stop_and_keeps_the_money_in_view(page, tmp_path):
     ]
 
 
-@pytest.mark.parametrize(("language", "headline"), zip(LANGUAGES, ("ARRIVED", "ANGEKOMMEN", "ARRIVÉ"), strict=True))
+@pytest.mark.parametrize(("language", "headline"), [("en", "ARRIVED"), ("de", "ANGEKOMMEN"), ("fr", "ARRIVÉ")])
 def test_no_state_is_clipped_in_any_language(browser, tmp_path, language, headline):
     page, found = open_courier_page(browser, tmp_path, language), []
     show_state(page, "arrived")
