@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
@@ -23,6 +24,8 @@ from reader.payments.voucher import is_limited_to_goods
 from reader.tap.cancellation import can_cancel
 from reader.tap.events import OrderSettled
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Phase
+
+_PAYMENTS_LISTED_MAX: Final = 3
 
 
 def open_order_panel(
@@ -84,7 +87,7 @@ def with_cash_text(staff: str, basket: Basket, currency: Currency) -> str:
 
 
 def settled_panel(screen: OrderSettled, currency: Currency) -> Panel:
-    order, payments = screen.order, payments_text(screen.order.payments, currency)
+    order, payments = screen.order, _brief_payments(screen.order, currency)
     serve = _("Serve {items}.").format(items=order.summary) if order.summary else _("Serve.")
     if order.total_minor < 0:
         title, attendee = _("REFUNDED"), payments
@@ -99,6 +102,13 @@ def settled_panel(screen: OrderSettled, currency: Currency) -> Panel:
         attendee = _("Your change: {change}").format(change=change)
         staff = sentences(_("Change {change}.").format(change=change), staff)
     return Panel(Light.GREEN, title, currency.format(abs(order.total_minor + order.rounding_minor)), attendee, staff)
+
+
+def _brief_payments(order: CheckoutOrder, currency: Currency) -> str:
+    """List an order's payments, or state their total if the list would not fit on a small display."""
+    if len(order.payments) <= _PAYMENTS_LISTED_MAX:
+        return payments_text(order.payments, currency)
+    return currency.format(abs(sum(payment.rounded_minor for payment in order.payments)))
 
 
 def _give_back_text(order: CheckoutOrder, currency: Currency) -> str:
@@ -147,7 +157,7 @@ def _paid_top_up(basket: Basket, *, is_armed: bool) -> Panel:
 
 
 def _partially_paid(basket: Basket, order: CheckoutOrder, currency: Currency, abilities: Abilities) -> Panel:
-    payments = payments_text(order.payments, currency)
+    payments = _brief_payments(order, currency)
     progress = (abs(order.total_minor - order.remaining_minor), abs(order.total_minor))
     if order.total_minor < 0:
         staff = give_back_text(basket, currency, abilities) or _("Refunded: {payments}.").format(payments=payments)

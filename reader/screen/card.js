@@ -76,7 +76,12 @@ export function showCard(face) {
   setText(query(".night"), night);
   setText(query(".note"), notes.join(" · "));
   showActions(actions);
+  // Measuring forces a layout, so an order that is being entered skips it.
+  faces.classList.remove("tight");
+  if (!lines) faces.classList.toggle("tight", queryAll(".card .say").some(overflows));
 }
+
+const overflows = (element) => element.scrollHeight > element.clientHeight + 1;
 
 function showActions({ buttons = [], tenders = [], caption = "", addition }) {
   const button = ({ label, act, isLit }) => createElement("button", { type: "button", textContent: label, className: isLit ? "lit" : "", act });

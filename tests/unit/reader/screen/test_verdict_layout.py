@@ -50,12 +50,13 @@ def encode(panel, translator):
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_no_verdict_is_clipped_at_800x480(browser, verdicts, language):
+@pytest.mark.parametrize("layout", ["across", "no price list", pytest.param("beside", marks=pytest.mark.soak)])
+def test_no_verdict_is_clipped_at_800x480(browser, verdicts, language, layout):
     translator = load_translator(language, Path())
     states = sorted({encode(panel, translator) for panel in verdicts})
     assert len(states) > 200
-    # With a price list and a guest opposite, each side has only a sixth of the display.
-    with still_page(browser, products(8), size=(800, 480), texts=translator) as still:
+    price_list = () if layout == "no price list" else products(8)
+    with still_page(browser, price_list, size=(800, 480), look={"stands": layout}, texts=translator) as still:
         clipped = still.page.run(f"{FIND_CLIPPED}({json.dumps(states)})")
         assert not clipped, "\n".join(sorted(set(clipped)))
         too_long = encode(replace(verdicts[0], staff="Do not serve. " * 60), translator)
