@@ -34,7 +34,7 @@ class Printer(NetworkPrinter):
     def print(self, register, command):
         """Return the printed receipt, passing over drawer pulses and Z reports."""
         register.request(command, "receipt")
-        return self.paper("Ref.")
+        return self.paper("f. ")  # "Ref." in English and "Réf." in French.
 
 
 def sell(register, amount):
@@ -54,7 +54,7 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
         old.request("float 0", "drawer")
         sell(old, 12)
         original = printer.print(old, "print")
-        assert "VAT 20% on 10.00" in original and "DUPLICATA" not in original
+        assert "TVA 20% sur 10.00 HT" in original and "DUPLICATA" not in original
         assert old.request("count 12", "report")["rates"] == [{"rate": 2000, "gross_minor": 1200, "net_minor": 1000}]
         old.request("close", "closed")
         assert "DUPLICATA 1" in printer.print(old, "print 1")
@@ -76,7 +76,7 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
         new.request("float 5", "drawer")
         sell(new, 1)
         assert new.request("count 6", "report")["carried"] == {"total_minor": 1200, "absolute_minor": 1200}
-        assert " after 18.00 18.00 " in " ".join(run_ok(TAPMESH, "report", new.directory, "--z", "2").split())
+        assert " Closing 18.00 18.00 " in " ".join(run_ok(TAPMESH, "report", new.directory, "--z", "2").split())
 
 
 @pytest.mark.proves("C11")

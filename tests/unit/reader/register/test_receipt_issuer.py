@@ -8,10 +8,11 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag
 from mesh.entries.receipt_print import COPY_MAX, PrintBody
 from mesh.errors import LocalError
+from reader.display.translation import load_translator
 from reader.register.print_queue import JOBS_MAX
 from reader.register.state import CONSOLE
 from tests.support.hardware.printer import FAULTS, READY, FakePrinter, never_reads
-from tests.support.register.receipts import FRENCH, bar
+from tests.support.register.receipts import CONFIG, FRENCH, bar
 
 __all__ = ["bar"]  # Fixtures.
 
@@ -99,6 +100,26 @@ async def test_french_receipt_names_the_seller_and_says_duplicata(bar):
     async with bar.running(config=FRENCH):
         await bar.sell(1)
         original, copy = await bar.print(), await bar.print()
-    seller = "Riverside SAS\n1 rue du Port, 75012 Paris\nSIRET 12345678200010\nVAT number FR11123456782\n"
-    assert (original.count(seller), mark(original)) == (2, ""), "once in the text, and once in the QR code"
-    assert (copy.count(seller), copy.count("\nDUPLICATA 1\n")) == (2, 2)
+    seller = "Riverside SAS\n1 rue du Port, 75012 Paris\nSIRET 12345678200010\nN° TVA FR11123456782\n"
+    in_code = seller.encode().decode("cp858")  # The QR code is in UTF-8.
+    assert (original.count(seller), original.count(in_code), mark(original)) == (1, 1, "")
+    assert (copy.count(seller), copy.count(in_code), copy.count("\nDUPLICATA 1\n")) == (1, 1, 2)
+
+
+@pytest.mark.parametrize(
+    ("config", "texts", "expected"),
+    [
+        (CONFIG, "de", ("Beleg 1", "SUMME EUR", "MwSt. 20% auf 5.42")),
+        (FRENCH, "en", ("Ticket 1", "TOTAL TTC EUR", "TVA 20% sur 5.42 HT", "Espèces")),
+        (FRENCH, "de", ("Ticket 1", "TOTAL TTC EUR")),
+        (FRENCH, "own.toml", ("Note 1", "TOTAL TTC EUR")),
+    ],
+)
+async def test_receipt_is_french_in_fiscal_mode_unless_the_venue_words_it(bar, tmp_path, config, texts, expected):
+    (tmp_path / "own.toml").write_text('"Receipt {0}" = "Note {0}"', "utf-8")
+    async with bar.running(config=config):
+        bar.register.set_translator(load_translator(texts, tmp_path))
+        await bar.sell(1)
+        assert "Receipt 1" in (await bar.register.execute("receipt")).fields["text"], "JSON stays English"
+        paper = await bar.print()
+    assert [text for text in expected if text not in paper] == []
