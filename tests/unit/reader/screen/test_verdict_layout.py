@@ -11,7 +11,9 @@ from reader.display.panel_parts import CheckoutStatus, NightStatus, ScreenState
 from reader.display.translation import load_translator
 from reader.screen.page_protocol import encode_state
 from tests.support.browser.chromium import Chromium
+from tests.support.browser.layout import wrong
 from tests.support.browser.scripted_page import EUR, still_page
+from tests.support.browser.touch_screen import Fingers
 from tests.support.register.price_lists import products
 from tests.support.register.verdicts import AMOUNT, all_verdicts, with_long_values
 
@@ -28,6 +30,8 @@ FIND_CLIPPED = """((states) => states.flatMap((data) => {
   const parts = [...document.querySelectorAll(".card :is(.word, .sum, .say, .note, button)")];
   return parts.filter((part) => part.offsetParent && isClipped(part)).map((part) => part.textContent);
 }))"""
+FIND_OVERFULL_BUTTONS = """[...document.querySelectorAll("button")]
+  .filter((button) => button.scrollWidth > button.clientWidth + 1).map((button) => button.textContent)"""
 
 
 @pytest.fixture(scope="module")
@@ -61,3 +65,15 @@ def test_no_verdict_is_clipped_at_800x480(browser, verdicts, language, layout):
         assert not clipped, "\n".join(sorted(set(clipped)))
         too_long = encode(replace(verdicts[0], staff="Do not serve. " * 60), translator)
         assert still.page.run(f"{FIND_CLIPPED}({json.dumps([too_long])})"), "the check must notice clipping"
+
+
+@pytest.mark.parametrize("language", LANGUAGES[1:])
+@pytest.mark.parametrize("count", [0, 8])
+def test_translated_keys_and_menus_fit_at_800x480(browser, language, count):
+    translator, found = load_translator(language, Path()), []
+    with still_page(browser, products(count) if count else (), size=(800, 480), texts=translator) as still:
+        for label in ("More", "Wristbands", "Back", "Cash drawer", "Back", "Screen", "Back", "Top up"):
+            found += [*wrong(still.page), *still.page.run(FIND_OVERFULL_BUTTONS)]
+            Fingers(still.page).touch(translator.catalogue[label])
+        found += [*wrong(still.page), *still.page.run(FIND_OVERFULL_BUTTONS)]
+    assert not found
