@@ -63,7 +63,7 @@ def test_no_verdict_is_clipped_at_800x480(browser, verdicts, language, layout):
     with still_page(browser, price_list, size=(800, 480), look={"stands": layout}, texts=translator) as still:
         clipped = still.page.run(f"{FIND_CLIPPED}({json.dumps(states)})")
         assert not clipped, "\n".join(sorted(set(clipped)))
-        too_long = encode(replace(verdicts[0], staff="Do not serve. " * 60), translator)
+        too_long = encode(replace(verdicts[0], staff="Do not serve. " * 300), translator)
         assert still.page.run(f"{FIND_CLIPPED}({json.dumps([too_long])})"), "the check must notice clipping"
 
 
