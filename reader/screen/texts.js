@@ -37,7 +37,7 @@ export const TEXTS = {
   autoLock: _("This browser cannot keep the screen on. Turn auto-lock off in the device's settings. On an iPad or iPhone: Settings, Display & Brightness, Auto-Lock, Never."),
 
   // Status line
-  noNetwork: _("No connection"),
+  noNetwork: _("Offline"),
   isTest: _("TEST"),
   courierBy: (time) => _("Sync by {time}", { time }),
   catchingUp: (percent) => _("Catching up: {percent}%", { percent }),
