@@ -41,6 +41,7 @@ from history_audit import PAYOUT, REFUND, REISSUE, SALE, VOID, Decision, History
 BINDING = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
 GENESIS, FORK_PROOF, REVOCATION, CATALOGUE, TAP, ABORT, REIMBURSEMENT = 0, 1, 2, 9, 16, 17, 21
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
+ADJUSTMENT = 35
 CONTROL, MONEY = 0, 1
 LATEST_RULES = 4
 VENUE_ACCOUNT = ("top_up_cash", "top_up_cash", "venue_sales", "venue_sales", "venue_sales", "top_up_cash", "moved")
@@ -63,6 +64,7 @@ ORDER = ({0, 32}, SEQ, SEQ, int, [LINE])
 SALE_BODY = (range(1, 2), range(1, 2**32), 16, ORDER, [(range(5), SIGNED, bytes)], {0, 16}, SEQ)
 TILL_BODY = (range(1, 2), range(5), SEQ, AMOUNT, str, [int])
 SUPPLEMENT_FIELDS = (SEQ, range(1, 3), bytes, SIGNED, range(2**53 + 1))
+ADJUSTMENT_BODY = ({0, 16}, AMOUNT, SEQ)
 STATEMENT = (range(1, 2), slice(1, 20), range(1, 2**32), [POSITION], 64)
 FORK = (slice(65, 33024),) * 3
 
@@ -663,7 +665,12 @@ def read_registers(logs: dict[bytes, Log], admitted: set[bytes]) -> dict[Device,
     for log in oldest_first(logs):
         if log.lane == MONEY and {"reader", "till"} & log.device.roles:
             supplements = [(entry,) for entry in log.entries if entry.kind == SUPPLEMENT]
-            before = {entry.id: supplement for (entry,), supplement in parse_valid(parse_supplement, supplements)}
+            adjustments = parse_valid(parse_adjustment, [(entry,) for entry in log.entries if entry.kind == ADJUSTMENT])
+            corrections = {entry.id for (entry,), top_up in adjustments if top_up}
+            before = {
+                entry.id: supplement._replace(corrects_top_up=entry.prev in corrections)
+                for (entry,), supplement in parse_valid(parse_supplement, supplements)
+            }
             entries = [e for e in reversed(log.entries) if e.id in admitted or e.kind in (SALE_ENTRY, TILL)]
             for (entry, *_), body in parse_valid(parse_register_entry, ((entry, log, names) for entry in entries)):
                 supplement = before.get(entry.prev, sales_audit.Supplement())
@@ -688,6 +695,11 @@ def parse_supplement(entry: Entry) -> sales_audit.Supplement:
     require(matches(fields, SUPPLEMENT_FIELDS))
     cashier, method, _, rounding, excess = fields
     return sales_audit.Supplement(cashier, method, rounding, excess)
+
+
+def parse_adjustment(entry: Entry) -> bytes:
+    """Return the tap id of the top-up that is corrected, or empty bytes."""
+    return bytes(parse(entry.body, ADJUSTMENT_BODY)[0])
 
 
 def parse_register_entry(entry: Entry, log: Log, names: dict[bytes, dict[int, str]]) -> Any:

@@ -62,6 +62,8 @@ class Supplement(NamedTuple):
     method: int = METHODS.index("cash")
     rounding: int = 0
     excess: int = 0
+    corrects_top_up: bool = False
+    """True if the adjustment before it names a top-up."""
 
 
 class Event(NamedTuple):
@@ -148,7 +150,8 @@ class Register:
             case Tap(operation=operation) if operation in (ISSUE, TOP_UP):
                 self._transfer(tags, METHODS[supplement.method], "top_ups", body.amount)
             case Tap(operation=operation) if operation == PAYOUT:
-                self._transfer(tags, "cash", "payouts", -body.amount)
+                account = "top_ups" if supplement.corrects_top_up else "payouts"
+                self._transfer(tags, METHODS[supplement.method], account, -body.amount)
             case Abort(tap_id=tap_id) if tap_id in self._taps:
                 self._taps[tap_id].tap, self._changed_taps[tap_id] = None, tags
             case Till():

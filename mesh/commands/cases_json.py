@@ -24,6 +24,7 @@ from mesh.views.wristbands.cases import (
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.other_hands import list_taps
+from mesh.views.wristbands.top_up_voids import find_top_up_voids
 
 Fields: TypeAlias = dict[str, Any]
 
@@ -39,8 +40,13 @@ def history_document(source: CaseSource, card: bytes) -> Fields:
         **_account_fields(card, account),
         "reimbursed_minor": sum(credit.amount_minor for credit in account.borne if not credit.is_top_up),
         "cases": [case.id for case in cases_of(source, card)],
-        "taps": [tap_fields(tap, account) for tap in list_taps(source, card)],
+        "taps": _history_fields(list_taps(source, card), account),
     }
+
+
+def _history_fields(taps: Sequence[BranchTap], account: WristbandAccount) -> list[Fields]:
+    voids = find_top_up_voids((tap.transaction, tap.record) for tap in taps if tap.record is not None)
+    return [{**tap_fields(tap, account), "is_top_up_void": tap.transaction in voids} for tap in taps]
 
 
 def search_document(source: CaseSource, matches: TopUpMatches, history: Fields | None) -> Fields:

@@ -29,6 +29,7 @@ from mesh.views.config.document import VenueConfig
 _AMOUNT_FIELDS: Final = {
     "ceiling": "offline_ceiling_minor",
     "top_up_cap": "top_up_cap_minor",
+    "credit_cap": "credit_cap_minor",
     "payout_cap": "payout_cap_minor",
     "till_top_ups": "till_top_ups_cap_minor",
     "till_payouts": "till_payouts_cap_minor",
@@ -56,6 +57,7 @@ class NoMorePeriods(LocalError):
     help="Further periods (days) for which a wristband stays usable offline.",
 )
 @click.option("--top-up-cap", metavar="AMOUNT", help="Maximum amount per top-up.")
+@click.option("--credit-cap", metavar="AMOUNT", help="Maximum credit without receipt, up to the top-up cap.")
 @click.option("--payout-cap", metavar="AMOUNT", help="Maximum amount per payout.")
 @click.option("--till-top-ups", metavar="AMOUNT", help="Maximum total of top-ups per till and period.")
 @click.option("--till-payouts", metavar="AMOUNT", help="Maximum total of payouts per till and period.")
@@ -108,6 +110,7 @@ def limit_lines(config: VenueConfig) -> list[str]:
         ("Further periods usable offline", str(limits.periods), stated.allowance_periods, "--periods"),
         ("Single top-up", money(caps.top_up_minor), stated.top_up_cap_minor, "--top-up-cap"),
         ("Till top-ups per period", money(caps.till_top_ups_minor), stated.till_top_ups_cap_minor, "--till-top-ups"),
+        ("Single credit without receipt", money(caps.credit_minor), stated.credit_cap_minor, "--credit-cap"),
         ("Single payout", money(caps.payout_minor), stated.payout_cap_minor, "--payout-cap"),
         ("Till payouts per period", money(caps.till_payouts_minor), stated.till_payouts_cap_minor, "--till-payouts"),
         ("Reimbursement per cloned wristband", money(caps.copy_minor), stated.copy_cap_minor, "--copy-cap"),

@@ -23,6 +23,7 @@ FIELD_OPTIONS: Final = {
     "velocity_window_s": "--velocity (seconds)",
     "allowance_periods": "--periods",
     "top_up_cap_minor": "--top-up-cap",
+    "credit_cap_minor": "--credit-cap",
     "payout_cap_minor": "--payout-cap",
     "till_top_ups_cap_minor": "--till-top-ups",
     "till_payouts_cap_minor": "--till-payouts",

@@ -74,6 +74,8 @@ class Kind(IntEnum):
     """A running device's sign of life, with its links and the state of its uplink; telemetry lane."""
     APPROVAL_RELEASE = 34
     """The statement of a manager, or of the device that asked, that an approval will not be used; control lane."""
+    ADJUSTMENT = 35
+    """The top-up that the next tap corrects, or the reason for a credit without a receipt; money lane."""
     CASE_RULING = 38
     """A CASE_DECISION that exempts the guest's own taps on a disputed branch; control lane."""
     TOP_UP_CREDIT = 39

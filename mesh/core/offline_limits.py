@@ -72,6 +72,8 @@ class Caps:
     till_payouts_minor: int
     copy_minor: int
     """Reimbursement per wristband for purchases made with its clones."""
+    credit_minor: int = AMOUNT_MINOR_MAX
+    """Per credit without a receipt, to which `top_up_minor` applies as well."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +91,7 @@ class ConfiguredLimits:
     till_top_ups_cap_minor: int | None = None
     till_payouts_cap_minor: int | None = None
     copy_cap_minor: int | None = None
+    credit_cap_minor: int | None = None
 
     def with_cap(self, per_tap_cap_minor: int) -> OfflineLimits:
         """Return the offline limits, with defaults filled in."""
@@ -108,12 +111,14 @@ class ConfiguredLimits:
         def cap(configured: int | None, default_multiple: int) -> int:
             return _or(configured, min(default_multiple * per_tap_cap_minor, AMOUNT_MINOR_MAX))
 
+        top_up_minor = cap(self.top_up_cap_minor, DEFAULT_TOP_UP_TAPS)
         return Caps(
-            top_up_minor=cap(self.top_up_cap_minor, DEFAULT_TOP_UP_TAPS),
+            top_up_minor=top_up_minor,
             payout_minor=cap(self.payout_cap_minor, DEFAULT_TOP_UP_TAPS),
             till_top_ups_minor=cap(self.till_top_ups_cap_minor, DEFAULT_TILL_TOP_UPS),
             till_payouts_minor=cap(self.till_payouts_cap_minor, DEFAULT_TILL_PAYOUTS),
             copy_minor=cap(self.copy_cap_minor, DEFAULT_REIMBURSEMENT_TAPS),
+            credit_minor=min(_or(self.credit_cap_minor, top_up_minor), top_up_minor),
         )
 
 
@@ -130,6 +135,7 @@ BOUNDS: Final[dict[str, tuple[int, int]]] = {
     "till_top_ups_cap_minor": (0, AMOUNT_MINOR_MAX),
     "till_payouts_cap_minor": (0, AMOUNT_MINOR_MAX),
     "copy_cap_minor": (0, AMOUNT_MINOR_MAX),
+    "credit_cap_minor": (0, AMOUNT_MINOR_MAX),
 }
 """Inclusive range of each :class:`ConfiguredLimits` field. A ceiling of 0 requires an online check for every sale."""
 

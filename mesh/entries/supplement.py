@@ -33,7 +33,7 @@ class Supplement:
     cashier: int
     """The cashier who made the refund or tap; 0 if nobody signed in."""
     method: PaymentMethod = PaymentMethod.CASH
-    """The payment method of a top-up or issue: one of :data:`TOP_UP_METHODS`."""
+    """The payment method of a top-up or issue, or of its void: one of :data:`TOP_UP_METHODS`."""
     reference: bytes = b""
     """The bank card terminal's response for that payment."""
     rounding_minor: int = 0

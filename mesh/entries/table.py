@@ -14,6 +14,7 @@ from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.aborted_credit import ABORTED_CREDIT
+from mesh.entries.adjustment import ADJUSTMENT
 from mesh.entries.approval_release import APPROVAL_RELEASE
 from mesh.entries.case_decision import CASE_DECISION, CASE_RULING
 from mesh.entries.catalogue import CATALOGUE
@@ -51,7 +52,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     NIGHT_MARK,
     SIGN_OFF,
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
-    *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, PRINT),
+    *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

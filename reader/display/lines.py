@@ -14,9 +14,10 @@ from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.standing import TapRef
 from reader.display import assistance, balance_text, payment_text, prompts
+from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.notices import TAP_NOTICES, operation_variant
 from reader.orders.intent import Basket, Intent
-from reader.orders.operations import OPERATIONS, SHOWS_NUMBER, Handover, operation_info
+from reader.orders.operations import OPERATIONS, SHOWS_NUMBER, TOP_UP_VOID, Handover, OperationInfo, operation_info
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.tap import events
 from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
@@ -35,6 +36,9 @@ _ROUNDED_NOTICES: Final = frozenset(
 
 def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_ABILITIES) -> str:
     match screen:
+        case Green(intent=intent, balance_minor=balance) if result := correction_result(screen, currency):
+            done = f"{'ALREADY DONE: ' * screen.already_paid}{_tap_result(intent, currency)}"
+            return f"GREEN  {done}; {_balance_text(intent, balance, currency)}. {result}"
         case Green(intent=intent, balance_minor=balance, already_paid=True):
             before = "ALREADY PAID, serve" if is_served(intent) else "ALREADY DONE"
             return f"GREEN  {before}: {_tap_result(intent, currency)}; {_balance_text(intent, balance, currency)}"
@@ -60,7 +64,7 @@ def _balance_text(intent: Intent, balance_minor: int, currency: Currency) -> str
 
 def is_served(intent: Intent) -> bool:
     """Return True if the guest gets goods for this tap."""
-    return operation_info(intent.operation, is_refund=intent.is_refund).handover is Handover.GOODS
+    return intent.info.handover is Handover.GOODS
 
 
 def _tap_result(intent: Intent, currency: Currency, instruction: str = "") -> str:
@@ -132,11 +136,15 @@ def notice_text(screen: Amber | CommandRejected, currency: Currency, abilities: 
         return payment_text.notice_text(screen, currency, abilities)
     notice, previous, order = screen.notice, screen.previous, order_text(screen, currency)
     text: str = TAP_NOTICES[notice].staff.format(order=order)
-    variant = operation_variant(notice, screen.operation, order, is_refund=screen.is_refund)
+    variant = operation_variant(
+        notice, screen.operation, order, is_refund=screen.is_refund, is_void=screen.info is TOP_UP_VOID
+    )
     if previous.unfinished is not None and previous.unfinished.tap_id == screen.tap_id:
         text, previous = _cancelled_torn_tap_text(order), PreviousOrder()
     elif notice in _ASK_FOR_TAP and screen.basket is not None:
         basket = screen.basket
+        if basket.corrects is not None:
+            variant = join(": ", (order, correction_prompt(basket, currency)))
         prompt = _prompt_without_tap(order, basket, currency, abilities) or variant or text
         variant = sentences(prompt, prompts.uncovered_rest(basket, currency, abilities))
     elif notice is TapNotice.CHECK_UNANSWERED:
@@ -204,8 +212,12 @@ def order_text(order: Intent | Basket | Amber, currency: Currency) -> str:
         return _("issue of a new wristband")
     if (items := products_of(order)) and order.operation is Operation.SALE and not order.is_refund:
         return _("{items} for {amount}").format(items=items, amount=currency.format(order.amount_minor))
-    info = operation_info(order.operation, is_refund=order.is_refund)
-    return info.amount_text.format(amount=currency.format(order.amount_minor))
+    return _info(order).amount_text.format(amount=currency.format(order.amount_minor))
+
+
+def _info(order: Intent | Basket | Amber) -> OperationInfo:
+    assert order.operation is not None
+    return order.info or operation_info(order.operation, is_refund=order.is_refund)
 
 
 def products_of(tap: Intent | Basket | Amber) -> str:
@@ -222,6 +234,6 @@ def order_fields(order: Intent | Basket | Amber) -> dict[str, Json]:
     """Return an order's JSON fields; none for a notice without an order."""
     if order.operation is None:
         return {}
-    name = OPERATIONS[order.operation].name
+    name = _info(order).name
     rounded = {} if order.cash_minor is None else {"cash_minor": order.cash_minor}
     return {"tap_id": order.tap_id.hex(), "operation": name, "amount_minor": order.amount_minor, **rounded}

@@ -199,6 +199,13 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     TapNotice.TOP_UP_PAID: NoticeStyle(
         _("{amount} was paid by card: tap the wristband, or cancel and refund the card.")
     ),
+    TapNotice.TOP_UP_REFUNDED: NoticeStyle(
+        _("{amount} refunded to the card."),
+        _("VOIDED"),
+        _("Your card was refunded."),
+        Light.GREEN,
+        Sound.PAID,
+    ),
     TapNotice.TOP_UP_WAITS: NoticeStyle(
         _(
             "{amount} was paid by card, but is not on a wristband yet. Type 'wristband' and tap it, or cancel and "
@@ -248,7 +255,9 @@ def notice_style(notice: AnyNotice, operation: Operation | None = None) -> Notic
 CONFIRM_SERVED: Final = type_or_touch("type 'served'", _("Done"))
 
 
-def operation_variant(notice: AnyNotice, operation: Operation | None, order: str, *, is_refund: bool = False) -> str:
+def operation_variant(
+    notice: AnyNotice, operation: Operation | None, order: str, *, is_refund: bool = False, is_void: bool = False
+) -> str:
     """Return the staff text that replaces the usual one for an operation without goods, or an empty string."""
     handover = Handover.GOODS if operation is None else operation_info(operation, is_refund=is_refund).handover
     match notice:
@@ -256,6 +265,8 @@ def operation_variant(notice: AnyNotice, operation: Operation | None, order: str
             question = _("{order} was completed earlier. Did the cash change hands?")
             answers = with_console_text(_("Touch Yes if it did, or No."), "Type 'served' if it did, or 'not-served'.")
             return sentences(question.format(order=order), answers)
+        case TapNotice.PAID_BEFORE_RESTART if is_void:
+            text = _("{order} was completed before the restart. Return any cash still owed, then {confirm}.")
         case TapNotice.PAID_BEFORE_RESTART if operation is Operation.PAYOUT:
             text = _(
                 "{order} was completed before the restart. Hand over the cash if you have not already, then {confirm}."

@@ -18,11 +18,12 @@ from mesh.messages import _, capitalise, sentences
 from mesh.replication.backlog import Backlog
 from mesh.views.wristbands.number import wristband_number
 from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
+from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
 from reader.orders.intent import Basket, Intent, next_basket
-from reader.orders.operations import PAYS_GUEST, SHOWS_NUMBER, operation_info
+from reader.orders.operations import CREDIT, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
@@ -169,7 +170,7 @@ def _idle(
 
 def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     basket, pays_guest = phase.basket, phase.basket.operation in PAYS_GUEST
-    title = operation_info(basket.operation, is_refund=basket.is_refund).waiting_title
+    title = basket.info.waiting_title
     attendee = _("Tap your wristband.")
     by_tap = basket.refund_method is None and abilities.can_tap(basket.operation)
     previous = previous_order_text(phase.previous, currency, is_replaced=True)
@@ -182,6 +183,10 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     elif not by_tap:
         why = prompts.cannot_charge(basket.operation, abilities)
         attendee, staff = _("Please pay."), sentences(why, products_of(basket), previous)
+    elif basket.corrects is not None:
+        staff = correction_prompt(basket, currency)
+    elif basket.info is CREDIT:
+        staff = sentences(_("Credit without receipt: this adds to the balance."), previous)
     elif basket.card and basket.is_refund and not pays_guest:
         staff = _("Tap the guest's own wristband.")
     elif basket.card:
@@ -206,7 +211,8 @@ def _confirm_served(intent: Intent, currency: Currency) -> Panel:
 
 def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str, ...]) -> Panel:
     order, amount = order_text(intent, currency), _amount(intent.amount_minor, currency)
-    if variant := operation_variant(TapNotice.PAID_BEFORE_RESTART, intent.operation, order, is_refund=intent.is_refund):
+    notice, is_void = TapNotice.PAID_BEFORE_RESTART, intent.info is TOP_UP_VOID
+    if variant := operation_variant(notice, intent.operation, order, is_refund=intent.is_refund, is_void=is_void):
         staff = sentences(capitalise(variant), payment_text.cash_text(intent.cash_minor, currency))
         return Panel(Light.AMBER, _("ALREADY DONE"), amount, _("Already completed."), staff, choices)
     text = _("Serve the order, then {confirm}. The {order} was paid before the restart.")
@@ -215,10 +221,11 @@ def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str,
 
 
 def _green(screen: Green, currency: Currency) -> Panel:
-    intent = screen.intent
-    operation = operation_info(intent.operation, is_refund=intent.is_refund)
+    intent, operation = screen.intent, screen.intent.info
     title, staff, amount = operation.done_title, operation.instruction, intent.amount_minor
-    if screen.already_paid and is_served(intent):
+    if result := correction_result(screen, currency):
+        title, staff = _("ALREADY DONE") if screen.already_paid else title, result
+    elif screen.already_paid and is_served(intent):
         title = _("ALREADY PAID")
         staff = _("Serve it if you have not already. It was not charged twice.")
     elif screen.already_paid:

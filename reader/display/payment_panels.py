@@ -19,6 +19,7 @@ from reader.orders.order import CheckoutOrder
 from reader.payments.abilities import Abilities
 from reader.payments.handler import PendingPayment
 from reader.payments.table import HANDLERS, payment_choices
+from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.payments.top_ups import ARM_AGAIN, TAP_CONFIRMS
 from reader.payments.voucher import is_limited_to_goods
 from reader.tap.cancellation import can_cancel
@@ -55,6 +56,9 @@ def open_order_panel(
     choices = (*payment_choices(basket, abilities, is_armed=is_armed), *cancel, *(() if is_armed else new_orders))
     if basket.is_paid_by_card:
         panel = _paid_top_up(basket, is_armed=is_armed)
+    elif order is not None and order.is_card_refund:
+        text = CARD_REFUND_DUE.staff.format(amount=currency.format(basket.amount_minor), choose=CARD_REFUND_DUE.choose)
+        panel = Panel(Light.AMBER, _("REFUND TO CARD"), attendee=_("Please have your card ready."), staff=text)
     elif order is not None and order.payments:
         panel = _partially_paid(basket, order, currency, abilities)
     elif is_armed:

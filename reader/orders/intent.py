@@ -10,6 +10,7 @@ from mesh.core.approval import Approval
 from mesh.core.cash_rounding import NO_ROUNDING, round_cash
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Operation
+from mesh.entries.adjustment import Adjustment, CreditReason, decode_adjustment
 from mesh.entries.packed_record import MAC_RECORD_BYTES
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement, decode_supplement
@@ -18,9 +19,17 @@ from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, record_hash
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
-from reader.orders.operations import CASH_DIRECTIONS, WITHOUT_RECEIPT
+from reader.orders.operations import (
+    CASH_DIRECTIONS,
+    CREDIT,
+    TOP_UP_VOID,
+    WITHOUT_RECEIPT,
+    OperationInfo,
+    operation_info,
+)
 from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, order_for_amount
 from reader.orders.pricing import PricedOrder
+from reader.orders.recorded_top_up import RecordedTopUp
 from reader.orders.saved_order import SavedOrder
 
 INTENT_VERSION: Final = 1
@@ -52,6 +61,33 @@ class Basket:
     cashier: int = 0
     cash_increment: int = NO_ROUNDING
     """The venue's cash rounding, in minor units. Like `cashier`, it is read from `order` if there is one."""
+    corrects: RecordedTopUp | None = None
+    """The top-up that this payout lowers or this top-up raises."""
+    reason: CreditReason = CreditReason.UNSTATED
+
+    @property
+    def corrected_minor(self) -> int:
+        """The amount of `corrects` after this tap."""
+        assert self.corrects is not None
+        return self.corrects.amount_minor + CASH_DIRECTIONS[self.operation] * self.amount_minor
+
+    @property
+    def adjustment(self) -> Adjustment | None:
+        if self.corrects is not None:
+            return Adjustment(self.corrects.tap_id, self.corrected_minor)
+        return Adjustment(reason=self.reason) if self.reason else None
+
+    @property
+    def info(self) -> OperationInfo:
+        return _info(self)
+
+    @property
+    def rounding_minor(self) -> int:
+        """The cash that the drawer gains by rounding a top-up, issue or payout that has no `order`."""
+        if self.corrects is not None:
+            return self.corrects.rounding_for(self.corrected_minor, self.cash_increment)
+        cash_minor = CASH_DIRECTIONS.get(self.operation, 0) * self.amount_minor
+        return round_cash(cash_minor, self.cash_increment) - cash_minor
 
     @property
     def is_refund(self) -> bool:
@@ -68,8 +104,8 @@ class Basket:
         """The unsigned amount in cash. None unless cash can settle this basket and rounding changes the amount."""
         order = self.order
         if order is None:
-            exact = self.amount_minor if self.operation in CASH_DIRECTIONS else 0
-            rounded = round_cash(exact, self.cash_increment)
+            exact = CASH_DIRECTIONS.get(self.operation, 0) * self.amount_minor
+            rounded = exact + self.rounding_minor
         elif order.top_up is None and order.required_method in {None, PaymentMethod.CASH}:
             exact, rounded = order.due_minor, order.cash_due_minor
         else:
@@ -84,6 +120,8 @@ class Basket:
     def is_same_order(self, intent: Intent) -> bool:
         """Return True if this basket looks like the intent's order entered again."""
         if self.operation is not intent.operation or self.about != intent.about:
+            return False
+        if (self.corrects is not None or intent.info is TOP_UP_VOID) and self.adjustment != intent.adjustment:
             return False
         if self.is_paid_by_card and intent.order is None:
             return False
@@ -112,6 +150,7 @@ class IntentDraft:
     about: bytes = b""
     order: CheckoutOrder | None = None
     supplement: Supplement | None = None
+    adjustment: Adjustment | None = None
 
     def to_intent(self, written: bytes) -> Intent:
         """Complete the draft with `written`, its record plus signature or MAC."""
@@ -128,6 +167,7 @@ class IntentDraft:
             self.about,
             self.order,
             self.supplement,
+            self.adjustment,
         )
 
 
@@ -148,6 +188,8 @@ class Intent:
     order: CheckoutOrder | None = None
     supplement: Supplement | None = None
     """The SUPPLEMENT entry to commit directly before the TAP entry."""
+    adjustment: Adjustment | None = None
+    """The ADJUSTMENT entry to commit directly before that supplement."""
 
     def encode(self) -> bytes:
         """Deterministic CBOR, for the device's own store."""
@@ -164,7 +206,8 @@ class Intent:
         ]
         order = None if self.order is None else self.order.as_value()
         if self.supplement is not None:
-            return encode([*fields, self.about, order, self.supplement.encode()])
+            adjustment = [] if self.adjustment is None else [self.adjustment.encode()]
+            return encode([*fields, self.about, order, self.supplement.encode(), *adjustment])
         if order is not None:
             return encode([*fields, self.about, order])
         return encode([*fields, self.about] if self.about else fields)
@@ -176,6 +219,10 @@ class Intent:
     @property
     def is_paid_by_card(self) -> bool:
         return self.order is not None and self.order.top_up is not None
+
+    @property
+    def info(self) -> OperationInfo:
+        return _info(self)
 
     @property
     def cash_minor(self) -> int | None:
@@ -207,6 +254,14 @@ class Intent:
 
     def abort_body(self) -> bytes:
         return AbortBody(self.tap_id, record_hash(self.written)).encode()
+
+
+def _info(tap: Basket | Intent) -> OperationInfo:
+    if tap.operation is Operation.PAYOUT and tap.adjustment is not None:
+        return TOP_UP_VOID
+    if tap.operation is Operation.REFUND and tap.order is None:
+        return CREDIT
+    return operation_info(tap.operation, is_refund=tap.is_refund)
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,7 +322,7 @@ def decode_intent(data: bytes) -> Intent:
             bytes(document),
             *optional,
         ] if version == INTENT_VERSION:
-            about, order, supplement = _decode_optional_fields(
+            details = _decode_optional_fields(
                 Operation(operation) if 0 <= operation <= max(Operation) else None, optional
             )
         case _:
@@ -278,29 +333,29 @@ def decode_intent(data: bytes) -> Intent:
         raise BadIntent("an unfinished tap in this device's store has fields of the wrong size")
     if not 0 <= operation <= max(Operation) or not 0 <= amount <= AMOUNT_MINOR_MAX or slot not in {0, 1}:
         raise BadIntent("an unfinished tap in this device's store has fields out of range")
-    return Intent(
-        tap_id, card, Operation(operation), amount, witness, written, slot, document, about, order, supplement
-    )
+    return Intent(tap_id, card, Operation(operation), amount, witness, written, slot, document, *details)
 
 
 def _decode_optional_fields(
     operation: Operation | None, optional: Sequence[Value]
-) -> tuple[bytes, CheckoutOrder | None, Supplement | None]:
+) -> tuple[bytes, CheckoutOrder | None, Supplement | None, Adjustment | None]:
     match optional:
         case [] if operation not in ABOUT_BYTES:
-            return b"", None, None
+            return b"", None, None, None
         case [bytes(about)] if operation is not None and len(about) == ABOUT_BYTES.get(operation):
-            return about, None, None
+            return about, None, None, None
         case [bytes(about), value] if (
             operation is not None
             and len(about) == ABOUT_BYTES.get(operation, 0)
             and (order := decode_checkout_order(value)) is not None
         ):
-            return about, order, None
+            return about, order, None, None
         case [b"", value, bytes(supplement)] if operation in WITHOUT_RECEIPT and (
             (order := decode_checkout_order(value)) is not None or value is None
         ):
-            return b"", order, decode_supplement(supplement)
+            return b"", order, decode_supplement(supplement), None
+        case [b"", None, bytes(supplement), bytes(adjustment)] if operation in WITHOUT_RECEIPT:
+            return b"", None, decode_supplement(supplement), decode_adjustment(adjustment)
         case _:
             raise BadIntent("an unfinished tap in this device's store has invalid optional fields")
 
@@ -330,7 +385,7 @@ def next_basket(order: CheckoutOrder, amount_minor: int | None = None) -> Basket
 
     A credit is never split, because a wristband that leaves mid-tap could then hold a part that nobody knows of.
     """
-    if order.top_up is not None:
+    if order.top_up is not None and not order.is_card_refund:
         return Basket(order.top_up, order.total_minor, order.tap_id, order=order)
     if order.refunds_due:
         due = order.refunds_due[0]

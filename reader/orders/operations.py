@@ -70,6 +70,18 @@ REPAYMENT: Final = OperationInfo(
     "sale", _("repayment of {amount}"), Handover.NOTHING, _("REPAYMENT"), _("REPAID"), _("Nothing to hand over.")
 )
 """A debit within a refund: the guest pays back a deposit that was returned."""
+TOP_UP_VOID: Final = OperationInfo(
+    "top-up void", _("top-up void of {amount}"), Handover.NOTHING, _("VOID TOP-UP"), _("VOIDED")
+)
+"""A payout that takes back all or part of a top-up. No money is returned before its result is shown."""
+CREDIT: Final = OperationInfo(
+    "refund",
+    _("credit without receipt of {amount}"),
+    Handover.NOTHING,
+    _("CREDIT"),
+    _("CREDITED"),
+    _("Credit without receipt"),
+)
 
 
 def operation_info(operation: Operation, *, is_refund: bool) -> OperationInfo:

@@ -90,6 +90,11 @@ class CheckoutOrder:
         return not self.remaining_minor and not self.refunds_due and self.top_up is None
 
     @property
+    def is_card_refund(self) -> bool:
+        """True for the refund to a bank card that follows the void of a top-up."""
+        return self.top_up is not None and bool(self.refunds_due)
+
+    @property
     def due_minor(self) -> int:
         """The most that the next payment or refund can settle."""
         return self.refunds_due[0].amount_minor if self.refunds_due else self.remaining_minor

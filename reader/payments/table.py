@@ -38,8 +38,10 @@ def payment_choices(basket: Basket, abilities: Abilities, *, is_armed: bool = Tr
     required = None if order is None else order.required_method
     can_arm = not is_armed and required in {None, PaymentMethod.WRISTBAND} and abilities.can_tap(operation)
     arm = (WristbandHandler.command,) if can_arm else ()
-    if order is None or order.top_up is not None:
-        is_unpaid_top_up = order is None and operation in TOP_UPS and basket.amount_minor > 0
+    if order is None or (order.top_up is not None and not order.is_card_refund):
+        is_unpaid_top_up = (
+            order is None and basket.corrects is None and operation in TOP_UPS and basket.amount_minor > 0
+        )
         by_card = is_unpaid_top_up and abilities.has_card_terminal and abilities.can_tap(operation)
         return (BankCardHandler.command, *arm) if by_card else arm
     if required is not None:

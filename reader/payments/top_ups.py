@@ -9,7 +9,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.cash_rounding import round_cash
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement
 from mesh.entries.tap_validation import REQUIRED_ROLE
@@ -17,9 +16,10 @@ from mesh.messages import _
 from mesh.views.wristbands.caps import ZERO_TOTALS, first_exceeded_cap
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket, Intent
-from reader.orders.operations import CASH_DIRECTIONS, TOP_UPS, WITHOUT_RECEIPT
+from reader.orders.operations import TOP_UP_VOID, TOP_UPS, WITHOUT_RECEIPT
 from reader.orders.order import CheckoutOrder, order_for_amount
 from reader.payments import handler
+from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.wristbands.authorisation import TapRefusal
 
 ARM_AGAIN: Final = type_or_touch("type 'wristband'", _("Wristband"))
@@ -35,6 +35,11 @@ NOT_POSSIBLE: Final = handler.PaymentNotice(
 
 def pay_top_up(request: handler.Pay, basket: Basket, context: handler.PaymentContext) -> handler.PaymentStep | None:
     """Decide on a payment for a basket that is not a sale or a refund. Return None if it does not apply."""
+    if basket.order is not None and basket.order.is_card_refund:
+        is_card = request.method is PaymentMethod.CARD
+        return handler.AwaitTerminal(basket.order) if is_card else handler.PaymentRejected(CARD_REFUND_DUE)
+    if basket.corrects is not None:  # It keeps the method of its top-up.
+        return handler.AwaitWristband(basket)
     if basket.operation not in TOP_UPS or not basket.amount_minor:
         return None
     if basket.is_paid_by_card:
@@ -67,6 +72,8 @@ def unpaid_top_up(order: CheckoutOrder) -> Basket:
 
 def with_charge_status(refusal: TapRefusal, tap: Basket | Intent) -> TapRefusal:
     """Correct a decline's "Nothing was charged" if a bank card has paid for the tap."""
+    if tap.info is TOP_UP_VOID:
+        return replace(refusal, charge_status=_("The top-up was not voided: return no money."))
     if not tap.is_paid_by_card:
         return refusal
     status = _("The card was charged: {choose} to try again, or cancel and refund the card.")
@@ -81,7 +88,8 @@ def tap_supplement(basket: Basket) -> Supplement | None:
     """
     if basket.order is not None and basket.is_paid_by_card:
         return Supplement(basket.order.content.cashier, PaymentMethod.CARD, basket.order.payments[0].reference)
-    cash_minor = CASH_DIRECTIONS.get(basket.operation, 0) * basket.amount_minor
-    rounding_minor = round_cash(cash_minor, basket.cash_increment) - cash_minor
+    supplement = Supplement(basket.cashier, rounding_minor=basket.rounding_minor)
+    if basket.corrects is not None:
+        return replace(supplement, method=basket.corrects.payment.method, reference=basket.corrects.payment.reference)
     has_cashier = bool(basket.cashier) and basket.operation in WITHOUT_RECEIPT
-    return Supplement(basket.cashier, rounding_minor=rounding_minor) if rounding_minor or has_cashier else None
+    return supplement if supplement.rounding_minor or has_cashier or basket.adjustment else None

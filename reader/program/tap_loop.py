@@ -186,7 +186,7 @@ class TapLoop:
             products=command.products,
             cashier=command.cashier,
         )
-        return replace(order, note=command.note)
+        return replace(order, note=command.note, corrects=command.corrects, reason=command.reason)
 
     async def _idle(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         command: Command | None = None

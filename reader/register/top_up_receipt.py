@@ -5,16 +5,11 @@ A top-up is not a sale: its receipt has no number and no VAT, and printing it re
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable
 from typing import Final
 
 from mesh.core.currency import Currency
-from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.supplement import Supplement, decode_supplement
-from mesh.entries.tap_body import decode_abort, decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.messages import _, sentences
 from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
@@ -23,11 +18,12 @@ from mesh.views.wristbands.number import wristband_number
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.orders.local_time import format_local_time
-from reader.orders.operations import TOP_UPS
+from reader.orders.recorded_top_up import RecordedTopUp
 from reader.payments.table import HANDLERS
 from reader.register.drawer import RegisterError
 from reader.register.escpos import PAPER_COLUMNS, encode_report, transliterate
-from reader.register.own_sales import scan_own_entries, take_supplement
+from reader.register.last_top_up import find_last_top_up
+from reader.register.own_sales import scan_own_entries
 from reader.register.print_queue import PrintQueue, ReportJob
 from reader.register.receipt import ReceiptRow, Translate, wrap_row
 from reader.register.receipt_issuer import letterhead
@@ -36,43 +32,17 @@ from reader.register.reply import SHEET_S, RegisterReply
 _PRINT_OFFER: Final = (_("Print"), "print topup")
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedTopUp:
-    wristband: str
-    """The wristband's number."""
-    time_ms: int
-    amount_minor: int
-    balance_minor: int
-    """The balance that it wrote to the wristband."""
-    payment: Supplement
-
-
-def find_last_top_up(entries: Iterator[Entry]) -> RecordedTopUp | None:
-    """Find the latest top-up that was not aborted, in money entries given newest first."""
-    aborted = set[bytes]()
-    for entry in entries:
-        if entry.kind == Kind.ABORT:
-            aborted.add(decode_abort(entry.body).tap_id)
-        elif entry.kind == Kind.TAP:
-            tap = decode_tap(entry.body)
-            if tap.operation in TOP_UPS and tap.amount_minor and tap.tap_id not in aborted:
-                record, supplement = decode_record(tap.written[:RECORD_BYTES]), take_supplement(entry, entries)
-                payment = Supplement(0) if supplement is None else decode_supplement(supplement.body)
-                number = wristband_number(record.card)
-                return RecordedTopUp(number, entry.time_ms, tap.amount_minor, record.balance, payment)
-    return None
-
-
 def receipt_lines(top_up: RecordedTopUp, currency: Currency, translate: Translate) -> list[tuple[str, str]]:
     """Return the lines below the letterhead, each as a text and an amount, which may be empty."""
-    rounding_minor = top_up.payment.rounding_minor
+    rounding_minor, change_minor = top_up.payment.rounding_minor, top_up.amount_minor - top_up.original_minor
     lines = [
         (_("Top-up receipt"), None),
-        (_("Wristband {number}").format(number=top_up.wristband), None),
-        (_("Top-up {currency}").format(currency=currency.code), top_up.amount_minor),
+        (_("Wristband {number}").format(number=wristband_number(top_up.record.card)), None),
+        (_("Top-up {currency}").format(currency=currency.code), top_up.original_minor),
+        *([(_("Correction") if top_up.amount_minor else _("Void"), change_minor)] if change_minor else []),
         *([(_("Rounding"), rounding_minor)] if rounding_minor else []),
         (HANDLERS[top_up.payment.method].label, top_up.amount_minor + rounding_minor),
-        (_("New balance"), top_up.balance_minor),
+        (_("New balance"), top_up.record.balance),
         (_("Keep this receipt: you need the number if you lose your wristband."), None),
         (_("Not a VAT receipt."), None),
     ]
@@ -90,8 +60,9 @@ class TopUpReceipts:
 
     async def issue(self, screen: str, translate: Translate, *, prints: bool) -> RegisterReply:
         """Show the receipt as a QR code, and with `prints` queue it for the printer or raise `LocalError`."""
-        if (top_up := await scan_own_entries(self._device, find_last_top_up)) is None:
+        if (last := await scan_own_entries(self._device, find_last_top_up)) is None:
             raise RegisterError(_("no top-up has been made at this register yet"))
+        top_up, number = last.top_up, wristband_number(last.top_up.record.card)
         lines = self._lines(top_up, translate)
         if prints:
             if self._print_queue is None:
@@ -105,12 +76,12 @@ class TopUpReceipts:
             Light.PLAIN,
             _("TOP-UP RECEIPT"),
             attendee=_("Scan the code for your receipt."),
-            staff=status or _("Wristband {number}").format(number=top_up.wristband),
+            staff=status or _("Wristband {number}").format(number=number),
             offers=() if self._print_queue is None else (_PRINT_OFFER,),
             qr=qr_svg(code, error="l"),
         )
         text = "\n".join(_wrap(self._lines(top_up, str)))
-        fields: dict[str, Json] = {"wristband": top_up.wristband, "amount_minor": top_up.amount_minor, "text": text}
+        fields: dict[str, Json] = {"wristband": number, "amount_minor": top_up.amount_minor, "text": text}
         return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields)
 
     def _lines(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:

@@ -1,5 +1,6 @@
 // The card's buttons for the reader's current state. `app` is the App of page.js.
 import { PAYMENT_LABELS } from "./catalogue.js";
+import { voidTopUp } from "./menus.js";
 import { likelyCash, money, roundMoney } from "./money.js";
 import { TEXTS } from "./texts.js";
 
@@ -19,7 +20,7 @@ export function cardActions(app) {
   if (state.qr && !app.isDismissed) return { buttons: [...state.offers.map((offer) => command(...offer)), button(TEXTS.done, () => app.dismiss())] };
   if (can("cancel") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
   if (state.light === "amber" && state.offers.length === 1) return { buttons: [command(...state.offers[0], true)] };
-  const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms) ? [command(TEXTS.receipt, "receipt topup")]
+  const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms) ? [command(TEXTS.receipt, "receipt topup"), button(TEXTS.takeBack, () => voidTopUp(app))]
     : can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
   const [unpaid] = app.orders.unpaid;
   const { step } = state.night, night = step && state.light === "plain" && !state.table.length ? [command(...step, true)] : [];

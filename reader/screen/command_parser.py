@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
 from mesh.core.currency import Currency, half_width
 from mesh.core.kinds import Operation
+from mesh.entries.adjustment import CreditReason
 from mesh.errors import LocalError
 from mesh.messages import _
 from mesh.views.lists.catalogue import CatalogueView
@@ -40,6 +42,15 @@ _FIXED_COMMANDS: Final[Mapping[str, Command]] = {
     "not-charged": events.CardNotCharged(),
     "not charged": events.CardNotCharged(),
 }
+_CREDIT_REASONS: Final = {reason.name.lower(): reason for reason in CreditReason}
+_CORRECTION: Final = re.compile(r"void top[ -]?up|correct top[ -]?up(?P<amount>(?: .*)?)")
+
+
+def parse_correction(line: str, currency: Currency) -> int | None:
+    """Return the amount to which a line corrects the last top-up: 0 for a void, and None for any other command."""
+    if (command := _CORRECTION.fullmatch(normalise_command(line))) is None:
+        return None
+    return 0 if command["amount"] is None else _parse_amount(command["amount"].split(), currency, allow_zero=True)
 
 
 def parse_command(
@@ -58,6 +69,8 @@ def parse_command(
         case ["order", *words] if prices is not None:
             products = parse_order(" ".join(words), prices, currency, minute, is_fiscal=is_fiscal)
             return NewOrder(Operation.SALE, products.total_minor, products=products)
+        case ["refund", *amount, reason] if reason in _CREDIT_REASONS:
+            return NewOrder(Operation.REFUND, _parse_amount(amount, currency), reason=_CREDIT_REASONS[reason])
         case ["sale" | "refund" as word, *amount]:
             return NewOrder(Operation[word.upper()], _parse_amount(amount, currency))
         case ["topup" | "top-up", *amount] | ["top", "up", *amount]:

@@ -11,6 +11,8 @@ from reader.payments.table import HANDLERS_BY_COMMAND
 def checkout_help(abilities: Abilities) -> list[str]:
     """Return the rows for common commands, occasional till commands, and the program's own."""
     usual, rare = command_examples(order_choices(abilities))
+    if abilities.can_tap(Operation.PAYOUT):
+        rare += ["void topup", "correct topup 20.00"]
     return _rows([*usual, "cancel", "void"], rare, ["status", "open", "close", "quit"])
 
 

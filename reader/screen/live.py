@@ -95,6 +95,10 @@ class LiveScreen:
         self._is_about_order = not isinstance(screen, Balance)
         self._paid_order = self.payments.observe(screen, self._machine())
 
+    @property
+    def machine(self) -> TapState:
+        return self._machine()
+
     def outcome(self, order_id: bytes) -> Outcome:
         return self.payments.outcome(order_id, self._machine())
 

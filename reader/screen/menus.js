@@ -70,13 +70,17 @@ export function more(app) {
   ]);
 
   const wristbands = () => [
-    entry(TEXTS.wristbands.refund, () => desk.ask(TEXTS.ask.refund, "amount", TEXTS.ok, (value) => submitAmount(TEXTS.wristbands.refund, "refund", value))),
+    entry(TEXTS.wristbands.refund, () => desk.ask(TEXTS.ask.refund, "amount", TEXTS.ok, askReason)),
     entry(TEXTS.wristbands.payout, orderAction(TEXTS.wristbands.payout, "payout")),
     entry(TEXTS.wristbands.issue, askTopUp(TEXTS.ask.issue, TEXTS.wristbands.issue, "issue", { optional: true })),
     entry(TEXTS.wristbands.reissue, () => desk.ask(TEXTS.ask.reissue, "wristband", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.reissue}: ${value}`, `reissue ${value}`))),
     entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
     entry(TEXTS.wristbands.receipt, commandAction(app, "receipt topup")),
+    entry(TEXTS.voidTopUp.title, () => voidTopUp(app)),
   ];
+
+  const askReason = (value) => desk.menu(TEXTS.credit.ask, () => Object.entries(TEXTS.credit.reasons).map(([reason, name]) =>
+    entry(name, orderAction(`${TEXTS.wristbands.refund} ${value}`, `refund ${value} ${reason}`))), { wide: true });
 
   const screen = () => [
     ...["dark", "light", "sun"].map((theme) => ({ name: TEXTS.screen[theme], lit: () => app.look.theme === theme, act: () => app.setLook({ theme }) })),
@@ -101,6 +105,17 @@ export function confirmTopUp(app, amount, proceed, retype = () => {}) {
   desk.menu(TEXTS.largeTopUp.ask(amount), () => [
     { name: TEXTS.largeTopUp.change, act: () => { desk.close(); retype(); } },
     { name: TEXTS.largeTopUp.confirm(amount), act: () => { desk.close(); proceed(); } },
+  ], { wide: true });
+}
+
+// Offer to void the last top-up, or to correct its amount. The reader refuses if that is no longer possible.
+export function voidTopUp(app) {
+  const { desk } = app, labels = TEXTS.voidTopUp;
+  const correct = (value) => submitOrder(app, `${labels.correct} ${value}`, `correct topup ${value}`);
+  const ask = () => desk.ask(labels.ask, "amount", TEXTS.ok, (value) => confirmTopUp(app, value, () => correct(value), ask));
+  desk.menu(labels.title, () => [
+    { name: labels.all, act: () => submitOrder(app, labels.all, "void topup") },
+    { name: labels.correct, act: ask },
   ], { wide: true });
 }
 

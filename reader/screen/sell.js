@@ -1,7 +1,7 @@
 // The selling view: category tabs, products, deposit returns and Pay. Without a price list, a keypad and Pay.
 import { em, createElement, query, setText } from "./card.js";
 import { onButton } from "./desk.js";
-import { more, returnDeposit } from "./menus.js";
+import { more, returnDeposit, voidTopUp } from "./menus.js";
 import { money } from "./money.js";
 import { TEXTS } from "./texts.js";
 
@@ -125,7 +125,7 @@ export function sellKeys(app) {
       cup.classList.toggle("lit", back > 0);
     }
     if (place) [...place.children].forEach((name, n) => { name.ariaCurrent = order.away === !!n ? "true" : null; });
-    if (voidButton) voidButton.disabled = !app.state.choices.includes("void");
+    if (voidButton) voidButton.disabled = !app.state.choices.includes("void") && !app.state.choices.includes("topup");
   }
 
   onButton(tabs, ({ dataset }) => {
@@ -138,7 +138,7 @@ export function sellKeys(app) {
     const { order, prices } = app;
     if (dataset.do === "pay") return app.pay();
     if (dataset.do === "more") return more(app);
-    if (dataset.do === "void") return app.do("void");
+    if (dataset.do === "void") return app.state.has_top_up_receipt || !app.state.choices.includes("void") ? voidTopUp(app) : app.do("void");
     if (dataset.do === "deposit") return returnDeposit(app);
     if (dataset.do === "cup") return app.add(prices.commonDeposit, { back: true });
     if (dataset.do === "place") {

@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
 from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import _, message_of
@@ -23,16 +23,19 @@ from reader.payments.table import HANDLERS
 from reader.register.commands import Register
 from reader.register.drawer import RegisterError
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
+from reader.register.last_top_up import build_correction, ends_with_top_up
+from reader.register.own_sales import scan_own_entries
 from reader.register.quota import SalesQuota
 from reader.register.reissue import is_account_command, parse_account_command
 from reader.register.reply import RegisterReply
-from reader.screen.command_parser import normalise_command, parse_command
+from reader.screen.command_parser import normalise_command, parse_command, parse_correction
 from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
 from reader.screen.night_commands import NightCommands
 from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import InvalidCommand
+from reader.tap.phases import Idle
 
 SAME_AGAIN: Final = "same"
 
@@ -146,6 +149,8 @@ class StaffInput:
     async def _parse(self, line: str) -> Command:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of
         try:
+            if (corrected_minor := parse_correction(line, self._lines.currency)) is not None:
+                return await self._correct_top_up(corrected_minor)
             if is_account_command(normalise_command(line)):
                 self._require_tap(Operation.REISSUE)  # First, because parsing may record a reimbursement.
             order = await parse_account_command(normalise_command(line), device, last, sighted)
@@ -154,9 +159,26 @@ class StaffInput:
             command = order or parse_command(line, currency, prices, minute, is_fiscal=self._is_fiscal)
             if isinstance(command, NewOrder) and command.operation is not Operation.SALE:
                 self._require_tap(command.operation)
+            if isinstance(command, VoidLastSale) and await self._is_about_top_up():
+                return await self._correct_top_up(0)
         except LocalError as error:
             return InvalidCommand(message_of(error))
         return command
+
+    async def _correct_top_up(self, corrected_minor: int) -> NewOrder:
+        self._require_tap(Operation.PAYOUT)
+        await self._until_processed()
+        return await build_correction(self._device, corrected_minor, self._lines.currency)
+
+    async def _is_about_top_up(self) -> bool:
+        """Return True if a bare `void` means the last top-up. At a reader, a sale that can be voided comes first."""
+        if not (abilities := self._abilities()).can_tap(Operation.PAYOUT):
+            return False
+        await self._until_processed()
+        state = self._live.machine
+        if state.phase != Idle() or state.partial or (state.last_sale and Role.READER in abilities.roles):
+            return False
+        return await scan_own_entries(self._device, ends_with_top_up)
 
     def _require_tap(self, operation: Operation) -> None:
         """Refuse an order that only a tap completes if every tap would be declined, before staff take any money."""

@@ -66,6 +66,11 @@ export const TEXTS = {
     change: _("Change amount"),
     confirm: (amount) => _("Yes, top up {amount}", { amount }),
   },
+  voidTopUp: { title: _("Void or correct top-up"), all: _("Void last top-up"), correct: _("Correct the amount"), ask: _("Correct amount of the last top-up") },
+  credit: {
+    ask: _("Reason for the credit"),
+    reasons: { overcharged: _("Overcharged"), undelivered: _("Order not received"), goodwill: _("Goodwill"), other: _("Other reason") },
+  },
   takeBack: _("Void"),
   delete: _("Delete the last digit"),
 

@@ -9,6 +9,7 @@ from mesh.core.kinds import Operation
 from reader.orders.intent import Intent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import split
+from reader.payments.top_up_voids import as_paid_top_up
 from reader.tap import events
 from reader.tap.events import Show, TapNotice
 from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale
@@ -31,6 +32,9 @@ def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
     """Ask for the wristbands that paid. On a second `cancel`, refund them in the ledger instead."""
     assert state.partial is not None
     order, phase = state.partial.order, state.phase
+    if order.is_card_refund:
+        state, effects = await_rest(state, as_paid_top_up(order), context)
+        return state, (events.SaveOrder(state.partial), *effects)
     if not can_cancel(order, is_armed=isinstance(phase, Armed)):
         return notify(state, TapNotice.FINISH_FIRST, next_basket(order))
     if _is_started_refund(order):

@@ -36,6 +36,7 @@ from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, Sale
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder
 from reader.payments.split import partial_after_abort, partial_after_commit
+from reader.payments.top_up_voids import card_refund_after
 from reader.tap import events
 from reader.tap.approvals import OutstandingApprovals
 from reader.tap.events import TapNotice
@@ -58,10 +59,13 @@ def commit_transaction(opened: OpenIntent, receipt: int, saved: SavedOrder | Non
     """Append the TAP entry and, if it settles the order, the SALE entry with this receipt number."""
     intent, committed = opened.intent, replace(opened, committed=True)
     entries, after = _drafts(Kind.TAP, intent.tap_body(), intent.supplement), partial_after_commit(saved, intent)
+    if intent.adjustment is not None:
+        entries.insert(0, EntryDraft(Lane.MONEY, Kind.ADJUSTMENT, intent.adjustment.encode()))
     order = intent.order_after
     if order is not None and order.is_settled:
         entries += _sale_drafts(order, receipt)
-    rows = [(intent.tap_id, None if intent.is_partial_payment else committed.encode())]
+    has_no_green_light = intent.is_partial_payment or card_refund_after(intent) is not None
+    rows = [(intent.tap_id, None if has_no_green_light else committed.encode())]
     return JournalTransaction(tuple(entries), (*rows, *_order_row(saved, after)), events.CommitDurable())
 
 

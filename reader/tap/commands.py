@@ -9,8 +9,10 @@ from typing import Protocol, TypeAlias
 import trio
 
 from mesh.core.kinds import Operation
+from mesh.entries.adjustment import CreditReason
 from reader.orders.order import CheckoutOrder
 from reader.orders.pricing import PricedOrder
+from reader.orders.recorded_top_up import RecordedTopUp
 from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.events import Cancel, CardCharged, CardNotCharged, InvalidCommand, NotServed, Served
@@ -33,6 +35,8 @@ class NewOrder:
     """The id that a page gave to the order (:mod:`reader.orders.order_id`)."""
     amends: bytes = b""
     """As in :class:`reader.tap.events.Arm`."""
+    corrects: RecordedTopUp | None = None
+    reason: CreditReason = CreditReason.UNSTATED
 
 
 @dataclass(frozen=True, slots=True)

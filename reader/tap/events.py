@@ -12,6 +12,7 @@ from mesh.core.kinds import Operation
 from mesh.core.offline_limits import Limit
 from mesh.entries.payment_methods import PaymentMethod
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
+from reader.orders.operations import OperationInfo
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay, PaymentNotice
@@ -218,6 +219,7 @@ class TapNotice(Enum):
     PART_CREDITED = "part_credited"
     TOP_UP_PAID = "top_up_paid"
     TOP_UP_WAITS = "top_up_waits"
+    TOP_UP_REFUNDED = "top_up_refunded"
 
 
 AnyNotice: TypeAlias = TapNotice | PaymentNotice
@@ -255,6 +257,8 @@ class Amber:
     """The amount in cash, if rounding changes it."""
     basket: Basket | None = field(default=None, compare=False, repr=False)
     """The waiting amount, which determines the methods that a prompt may offer."""
+    info: OperationInfo | None = field(default=None, compare=False, repr=False)
+    """The names of the tap, which may be more specific than those of `operation`."""
 
     @property
     def is_paid_by_card(self) -> bool:

@@ -40,10 +40,11 @@ from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
 from reader.card import BlankWristband, ValidWristband, record_of
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
-from reader.orders.operations import Handover, operation_info
+from reader.orders.operations import CREDIT, TOP_UP_VOID, Handover
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
+from reader.payments.top_up_voids import card_refund_after
 from reader.payments.top_ups import tap_supplement, with_charge_status
 from reader.tap import approvals, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
@@ -93,7 +94,7 @@ def _needs_confirmation(intent: Intent) -> bool:
     """Return True if goods or cash may have been handed over for this tap."""
     if intent.is_partial_payment or intent.is_paid_by_card or intent.amount_minor == 0:
         return False
-    return operation_info(intent.operation, is_refund=intent.is_refund).handover is not Handover.NOTHING
+    return intent.info.handover is not Handover.NOTHING
 
 
 def _commit(state: TapState, intent: Intent, began_us: int, armed: Basket | None, context: TapContext) -> Transition:
@@ -219,6 +220,9 @@ def _resolve_earlier_tap(
             case False, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON) if intent.is_partial_payment:
                 resolved = payment_flow.resolve_torn_partial_tap(state, intent, armed, read)
                 return resolved or commit(state, intent, read.began_us, still_armed)
+            case False, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON) if card_refund_after(intent):
+                deferred = payment_flow.defer_to_saved_order(state, intent)
+                return deferred or commit(state, intent, read.began_us, still_armed)
             case True, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON):
                 return _show_paid(state, intent, still_armed)
             case True, TornTapVerdict.NOT_WRITTEN if armed is None and torn_credits.is_committed_on_cancel(intent):
@@ -262,7 +266,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         record = amount
     else:
         basket = replace(basket, amount_minor=amount)
-        request = TapRequest(basket.operation, amount, basket.about)
+        request = TapRequest(basket.operation, amount, basket.about, basket.info is TOP_UP_VOID, basket.info is CREDIT)
         record = authorise(
             request, approvals.for_order(presented, basket, state), context.terms, context.device, context.name_of
         )
@@ -283,6 +287,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         about=basket.about,
         order=basket.order,
         supplement=tap_supplement(basket),
+        adjustment=basket.adjustment,
     )
     return replace(state, phase=phases.IntentPending(draft, presented.view.is_torn, read.began_us)), (
         events.StoreIntent(draft),
@@ -389,6 +394,8 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
     intent = phase.intent
     if intent.is_partial_payment:
         return payment_flow.on_partial_tap_committed(state, phase, context)
+    if (refund := card_refund_after(intent)) is not None:
+        return payment_flow.await_card_refund(state, phase, refund, context)
     state, armed = payment_flow.on_final_tap_committed(state, phase)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
     green = Green(intent, record_of(intent.written).balance, elapsed_ms, already_paid=False)

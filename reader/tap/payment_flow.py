@@ -12,7 +12,8 @@ The tap machine handles one tap at a time and calls this module when a tap affec
 5. A declined order can be paid by another method for a while, and by wristband only once staff re-arm it.
 6. If power fails before a completed sale was displayed, staff must acknowledge it after the restart. The money to
    hand back for a cancelled order is displayed again too.
-7. A top-up by bank card is saved like a partially paid order (:mod:`reader.payments.top_ups`).
+7. A top-up by bank card is saved like a partially paid order (:mod:`reader.payments.top_ups`), and so is the refund
+   after its void (:mod:`reader.payments.top_up_voids`).
 8. Vouchers are checked again until the order is complete (:mod:`reader.tap.spent_vouchers`).
 """
 
@@ -25,6 +26,7 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.transaction import CREDITS
 from mesh.limits import SALE_TENDERS_MAX
 from reader.orders.intent import Basket, Intent, next_basket
+from reader.orders.operations import TOP_UPS
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
 from reader.orders.saved_order import SavedOrder
 from reader.payments import split, top_ups
@@ -38,6 +40,7 @@ from reader.payments.handler import (
     PendingPayment,
 )
 from reader.payments.table import HANDLERS
+from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.tap import events, phases, spent_vouchers
 from reader.tap.events import Amber, SaveOrder, Show, TapNotice
 from reader.tap.phases import Aborting, Armed, AwaitingTerminal, Committing, ConfirmingCharge, Idle, Unfinished
@@ -187,6 +190,12 @@ def on_partial_tap_committed(state: TapState, phase: Committing, context: TapCon
     return state, (Show(removal or order_notice(TapNotice.STILL_TO_PAY, basket, events.PreviousOrder(displaced))),)
 
 
+def await_card_refund(state: TapState, phase: Committing, refund: CheckoutOrder, context: TapContext) -> Transition:
+    """Continue the void of a top-up. There is no green light, because the guest does not have the money yet."""
+    state, _ = close_intent(replace(state, partial=SavedOrder(refund)), phase.intent, None, context)
+    return state, (Show(order_notice(CARD_REFUND_DUE, next_basket(refund), events.PreviousOrder(phase.armed))),)
+
+
 def on_final_tap_committed(state: TapState, phase: Committing) -> tuple[TapState, Basket | None]:
     """Update the last sale and the partially paid order. Also return the basket to arm after the green light."""
     intent, armed, last_sale = phase.intent, phase.armed, state.last_sale
@@ -241,7 +250,7 @@ def restore_order(state: TapState, context: TapContext | None = None) -> Transit
     if saved.is_aborted:
         return replace(state, partial=None), announce_aborted_order(saved.order)
     basket = next_basket(saved.order)
-    if saved.at_terminal:
+    if saved.at_terminal or saved.order.is_card_refund:
         return notify(replace(state, phase=ConfirmingCharge(basket)), TapNotice.ASK_TERMINAL, basket)
     state = replace(state, phase=Idle(basket))
     # The vouchers of an order with a torn tap are checked when that tap is committed.
@@ -300,14 +309,17 @@ def _on_terminal_result(state: TapState, result: events.TerminalResult, context:
     basket, request, order = state.phase.basket, state.phase.request, state.phase.basket.order
     assert order is not None, "every card payment has an order"
     match result:
+        case events.CardCharged() if order.is_card_refund:
+            state = replace(state, phase=Idle(), partial=None, last_charged_request=request)
+            return state, (SaveOrder(None), Show(order_notice(TapNotice.TOP_UP_REFUNDED, basket)))
         case events.CardCharged(reference=reference):
             payment = OrderPayment(PaymentMethod.CARD, order.due_minor, reference)
             return _add_payment(replace(state, last_charged_request=request), order, payment, context)
         case events.CardNotCharged(reason=reason):
-            saved = SavedOrder(order) if order.payments else None
-            unpaid = basket if order.top_up is None else top_ups.unpaid_top_up(order)
+            saved = SavedOrder(order) if order.payments or order.is_card_refund else None
+            unpaid = top_ups.unpaid_top_up(order) if basket.operation in TOP_UPS else basket
             notice = replace(order_notice(TapNotice.CARD_NOT_CHARGED, unpaid), note=reason)
             return replace(state, phase=Idle(unpaid, context.now_us), partial=saved), (SaveOrder(saved), Show(notice))
         case events.CardResultUnknown(is_manual=is_manual):
-            since_us = context.now_us if is_manual and order.top_up is not None else None
+            since_us = context.now_us if is_manual and basket.operation in TOP_UPS else None
             return wait_for_terminal(replace(state, phase=ConfirmingCharge(basket, request, since_us)))

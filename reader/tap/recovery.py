@@ -34,6 +34,8 @@ class ReturnedEntries:
 
     def finishes(self, saved: SavedOrder) -> bool:
         order = saved.order
+        if order.top_up is not None and order.tap_id in self.taps:
+            return True
         references = {payment.reference for payment in order.payments}
         return not order.is_settled and (order.nonce in self.sales or not references.isdisjoint(self.aborted_taps))
 

@@ -141,7 +141,7 @@ def _void_last(state: TapState, void: events.VoidLast, context: TapContext) -> T
             return notify(state, TapNotice.HOLD_AGAIN, intent)
         case ConfirmingServed(intent=intent):
             return notify(state, TapNotice.ASK_SERVED, intent)
-        case Armed(basket=basket) if basket.operation is Operation.VOID or basket.is_refund:
+        case Armed(basket=basket) if basket.operation is Operation.VOID or basket.is_refund or basket.corrects:
             return state, (Show(armed_notice(basket, default=TapNotice.VOID_ARMED)),)
         case Armed():
             return _end_order(state, TapNotice.CANCELLED)

@@ -15,6 +15,7 @@ from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import PendingPayment
 from reader.payments.table import HANDLERS
+from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.tap import events
 from reader.tap.events import NO_PREVIOUS_ORDER, Amber, AnyNotice, PreviousOrder, TapNotice
 from reader.tap.phases import Aborting, Armed, AwaitingTerminal, Committing, ConfirmingCharge, Idle, Phase, Unfinished
@@ -125,10 +126,8 @@ def waiting_notice(state: TapState) -> Amber:
 def order_notice(notice: AnyNotice, tap: Basket | Intent, previous: PreviousOrder = NO_PREVIOUS_ORDER) -> Amber:
     note = tap.note if isinstance(tap, Basket) and notice is TapNotice.ARMED else ""
     order = tap.order if tap.order is not None and tap.order.payments else None
-    basket, amount_minor = tap if isinstance(tap, Basket) else None, tap.amount_minor
-    return Amber(
-        notice, tap.tap_id, tap.operation, amount_minor, previous, note, order, tap.is_refund, tap.cash_minor, basket
-    )
+    details = tap.is_refund, tap.cash_minor, tap if isinstance(tap, Basket) else None, tap.info
+    return Amber(notice, tap.tap_id, tap.operation, tap.amount_minor, previous, note, order, *details)
 
 
 def notify(state: TapState, notice: AnyNotice, tap: Basket | Intent, note: str = "") -> Transition:
@@ -141,6 +140,8 @@ def remind_of_partial_order(state: TapState, notice: TapNotice = TapNotice.STILL
     """Show how to continue the saved order. A top-up has its own notices, because nothing is left to pay."""
     assert state.partial is not None
     basket = next_basket(state.partial.order)
+    if state.partial.order.is_card_refund:
+        return notify(state, CARD_REFUND_DUE, basket)
     if basket.is_paid_by_card:
         notice = TapNotice.TOP_UP_WAITS if isinstance(state.phase, Idle) else TapNotice.TOP_UP_PAID
     return notify(state, notice, basket)

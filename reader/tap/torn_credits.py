@@ -21,6 +21,7 @@ from mesh.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import Basket, Intent, OpenIntent
+from reader.orders.operations import TOP_UP_VOID
 from reader.tap import events
 from reader.tap.events import NO_PREVIOUS_ORDER, PreviousOrder, Show, TapNotice
 from reader.tap.phases import Committing, ConfirmingServed, Idle, Unfinished
@@ -53,7 +54,9 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
 
 def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: TapContext) -> TornTapVerdict:
     """Resolve a torn tap. A wristband that lacks a credit proves nothing if another copy is known to have it."""
-    verdict = resolve(intent, presented.view)
+    verdict, known = resolve(intent, presented.view), presented.standing
+    if intent.info is TOP_UP_VOID and known is not None and (known.replaced_by or known.sibling):
+        return TornTapVerdict.SPENT_ELSEWHERE  # A replacement or a copy has the money, and none was returned yet.
     if intent.operation in CREDITS and verdict in {TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE}:
         standing = context.standing_after(intent)
         if standing is not None and standing.consumed_by is not None:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.views.wristbands.top_up_voids import find_top_up_voids
 from mesh.views.wristbands.view import WristbandsView
 
 _DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})
@@ -37,7 +38,11 @@ def unsettled_debits(cards: WristbandsView, card: bytes, is_settled: Callable[[b
 def _debits(cards: WristbandsView, card: bytes) -> list[Transaction]:
     account = cards.account(card)
     taps = (*account.counted, *filter(cards.is_aborted, account.uncounted))
-    return [txn for txn in taps if txn.operation in _DEBITS]
+    debits = [txn for txn in taps if txn.operation in _DEBITS]
+    if all(txn.operation != Operation.PAYOUT for txn in debits):
+        return debits
+    voids = find_top_up_voids((txn, decode_record(written)) for txn, written in cards.taps(card))
+    return [txn for txn in debits if txn not in voids]
 
 
 def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:

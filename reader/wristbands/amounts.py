@@ -5,6 +5,8 @@ A payout takes the whole balance. A reissue onto the same wristband (a correctio
 
 from __future__ import annotations
 
+from typing import Final
+
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import decode_record
 from mesh.messages import _
@@ -14,11 +16,19 @@ from reader.orders.intent import Basket
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 from reader.wristbands.statement import records_on_chip
 
+_USED_SINCE_TOP_UP: Final = TapRefusal(
+    DeclineReason.USED_SINCE,
+    _("This wristband has been used since the top-up."),
+    _("This top-up can no longer be changed."),
+)
+
 
 def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusal:
     """Return the tap's amount in minor units, or the reason to decline it."""
     record = presented.view.record if isinstance(presented.view, ValidWristband) else None
     match basket.operation:
+        case _ if basket.corrects is not None:
+            return basket.amount_minor if record in {None, basket.corrects.record} else _USED_SINCE_TOP_UP
         case Operation.PAYOUT if record is not None and record.balance == 0:
             return TapRefusal(
                 DeclineReason.NOTHING_TO_PAY_OUT,

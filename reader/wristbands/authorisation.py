@@ -26,7 +26,7 @@ from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, WristbandRecord, decode_record, record_hash
 from mesh.messages import _, capitalise, message_of, sentences
-from mesh.views.wristbands.caps import ZERO_TOTALS, TillTotals, first_exceeded_cap
+from mesh.views.wristbands.caps import ZERO_TOTALS, TillCap, TillTotals, first_exceeded_cap
 from mesh.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
 from reader.card import (
     FIRST_SEQ,
@@ -112,6 +112,9 @@ class TapRequest:
     amount_minor: int
     about: bytes = b""
     """For a reissue, the record that it replaces."""
+    is_top_up_void: bool = False
+    is_credit: bool = False
+    """True for a credit without a receipt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +162,8 @@ def authorise(
         record = _reset_limits_if_confirmed(record, presented, terms)
         refusal = _check_till_caps(tap, record, presented, terms)
         refusal = refusal or _check_offline_limits(tap, record, presented, terms)
+        if tap.is_top_up_void:  # The guest has spent nothing.
+            record = replace(record, offline_spent=record.offline_spent - tap.amount_minor)
         if refusal is None:
             check_capacity(record, terms.currency)
         return refusal or record
@@ -354,9 +359,14 @@ def _check_till_caps(
 ) -> TapRefusal | None:
     totals, caps = presented.till_totals.get(record.period, ZERO_TOTALS), terms.caps
     cap = first_exceeded_cap(tap.operation, tap.amount_minor, totals, caps)
-    if cap is None:
+    if tap.is_credit and tap.amount_minor > caps.credit_minor:
+        text = decline_text.above_credit_cap(terms.currency.format(caps.credit_minor))
+    elif cap is None:
         return None
-    text = decline_text.above_cap(cap, tap.operation, tap.amount_minor, totals, caps, terms.currency)
+    elif tap.is_top_up_void and cap is TillCap.PAYOUT:
+        text = decline_text.void_above_cap(terms.currency.format(caps.payout_minor))
+    else:
+        text = decline_text.above_cap(cap, tap.operation, tap.amount_minor, totals, caps, terms.currency)
     return TapRefusal(DeclineReason.OVER_TILL_CAP, text.staff, text.attendee, detail=text.detail)
 
 
@@ -366,7 +376,7 @@ def _check_offline_limits(
     current, settlement, response = _current_record(presented), presented.settlement, presented.settlement.response
     if tap.operation is Operation.REISSUE:
         return _check_reissue(tap, presented, terms)
-    if current is None:
+    if current is None or (tap.is_top_up_void and offline_limits.may_void_offline(tap.amount_minor, settlement)):
         return None
     if tap.operation is Operation.TOP_UP:
         if _can_check_online(current, settlement):

@@ -64,6 +64,16 @@ def above_cap(
     return DeclineText(staff.format(**values), attendee.format(**values), remedy)
 
 
+def above_credit_cap(cap: str) -> DeclineText:
+    staff = _("Send the guest to the office. A credit without receipt is limited to {cap}.")
+    return DeclineText(staff.format(cap=cap), _("Please ask at the office."))
+
+
+def void_above_cap(cap: str) -> DeclineText:
+    staff = _("Correct the amount in steps of at most {cap}, which is the payout limit.")
+    return DeclineText(staff.format(cap=cap), _("One moment, please."))
+
+
 _LIMITS: Final[Mapping[Limit, str]] = {
     Limit.CEILING: _("This wristband has reached its offline spending limit"),
     Limit.TAPS: _("This wristband has reached its limit of offline payments"),

@@ -14,6 +14,8 @@ The offline counters are part of the signed wristband record. These rules apply,
    spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
    do the limits decide alone.
+6. The void of a top-up is not spending, and counts towards no limit. It needs a check as a payout would, but only once
+   the top-up is settled: from then on, a copy of the wristband could have spent all of it.
 """
 
 from __future__ import annotations
@@ -158,6 +160,12 @@ def limit_blocking_debit(
     if limit is None and exceeds_account(amount_minor, balance_minor, settlement, limits, is_cash=is_cash):
         return Limit.CEILING
     return limit
+
+
+def may_void_offline(amount_minor: int, settlement: SettlementStatus) -> bool:
+    """Apply rule 6. The void must also fit into the known account."""
+    is_covered = settlement.available_minor is None or amount_minor <= settlement.available_minor
+    return is_covered and not (settlement.settled or settlement.is_blocked_elsewhere)
 
 
 def limit_blocking_top_up(

@@ -75,6 +75,7 @@ from mesh.core.online_check import (
 )
 from mesh.core.succession import sign_succession, verify_succession
 from mesh.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
+from mesh.entries.adjustment import Adjustment, decode_adjustment
 from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.entries.clocks import ClockOffset, decode_clocks, encode_clocks
 from mesh.entries.confirmation import decode_confirmation, encode_confirmation
@@ -313,6 +314,11 @@ PLAIN: Final = {
         lambda data: encode_aborted_credit(decode_aborted_credit(data)),
         (encode_aborted_credit(bytes(8)),),
         bytes_max=32,
+    ),
+    "adjustment": Target(
+        lambda data: decode_adjustment(data).encode(),
+        (Adjustment(bytes(16), 5000).encode(), Adjustment(reason=3).encode()),
+        bytes_max=48,
     ),
     "top-up credit": Target(
         lambda data: decode_top_up_credit(data).encode(),

@@ -14,12 +14,15 @@ from hypothesis import Phase, given, settings
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.approval import Approval
 from mesh.core.fork import prove_fork
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.entries.aborted_credit import encode_aborted_credit
+from mesh.entries.adjustment import Adjustment, CreditReason
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.confirmation import encode_confirmation
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.supplement import Supplement
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.wristband_record import key_id, record_hash
 from mesh.shell.identity.keys import read_device_certificates
@@ -135,7 +138,21 @@ def _approve_payouts(band, requests, gateway):
     requests.append(Kind.APPROVAL_RELEASE, approval.encode_release())
 
 
-SOURCES = (released_events, wristband_histories, nights, incidents)
+def adjustments():
+    """Return a till's partial void of a top-up by card, and a credit without a receipt."""
+    till, band, by_card = LogWriter(TILL), Wristband(VENUE, 0), Supplement(0, PaymentMethod.CARD).encode()
+    till.append(Kind.SUPPLEMENT, by_card)
+    top_up = band.top_up(till, 50_000)
+    till.append(Kind.ADJUSTMENT, Adjustment(top_up.tap_id, 5000).encode())
+    till.append(Kind.SUPPLEMENT, by_card)
+    band.tap(till, Operation.PAYOUT, 45_000)
+    till.append(Kind.ADJUSTMENT, Adjustment(reason=CreditReason.GOODWILL).encode())
+    till.append(Kind.SUPPLEMENT, Supplement(0).encode())
+    band.tap(till, Operation.REFUND, 500)
+    return [as_history(VENUE, [LogWriter(BARS[0]), till])]
+
+
+SOURCES = (released_events, wristband_histories, nights, incidents, adjustments)
 
 if __name__ == "__main__":
     for source in SOURCES:

@@ -1,4 +1,4 @@
-"""Released devices relay SUPPLEMENT entries, and a released settlement service accepts and acknowledges them."""
+"""Released devices relay SUPPLEMENT and ADJUSTMENT entries, and a released settlement service acknowledges them."""
 
 import json
 from contextlib import ExitStack
@@ -50,6 +50,8 @@ def test_supplements_pass_through_a_released_gateway_and_ledger(tmp_path, releas
         assert near.program.until("green")["method"] == "card"
         near.remove_wristband()
         assert near.tap("sale 6.50")["balance_minor"] == 1350
+        near.tap("topup 9")
+        assert near.tap("void topup")["balance_minor"] == 1350
         assert near.request("count 103")["drawer"]["difference_minor"] == 0
         wait_until(lambda: is_acknowledged(near.directory))
 
@@ -61,6 +63,7 @@ def test_supplements_pass_through_a_released_gateway_and_ledger(tmp_path, releas
         assert (day["ties_out"], day["drawer"]["rounding_minor"], day["card_top_ups_minor"]) == (True, 2, 2000)
         as_released = ledger_report(tmp_path / "ledger", released)
         assert (as_released["accounts"]["venue_sales"], as_released["balanced"]) == (-650, True)
+        assert as_released["accounts"]["card_liability"] == -1350
         assert not as_released["set_aside"]
 
     ((shift,),) = (cash["shifts"] for cash in ledger_report(tmp_path / "ledger")["cash"])

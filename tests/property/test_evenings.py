@@ -22,6 +22,7 @@ CHECKS = (
     office_reports.check_takings_by_bar_and_hour,
     office_reports.check_takings_by_product_and_wristband,
     office_reports.check_takings_by_cashier_and_vat_rate,
+    office_reports.check_voids_and_credits,
     night_report.check_night_amounts,
     exports.check_fiscal_closings,
     exports.check_backend,
@@ -36,6 +37,8 @@ SITUATIONS = {
     *("void", "whole refund", "partial refund", "repeated refund", "refund that the guest pays"),
     *("refund by another cashier", "refund in a later shift", "former cashier"),
     *("top_ups", "top_ups by card", "payouts", "credits", "cash between a count and a float"),
+    *("voided top-up", "lowered top-up", "raised top-up", "void by card", "void put back"),
+    *("second void", "void in a later shift", "void after spending"),
     *("put in", "take out", "exact drawer", "short drawer", "count during an order"),
     "power cut during a register command",
     # Screens:

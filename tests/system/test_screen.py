@@ -264,8 +264,8 @@ def test_page_offers_every_wristband_operation(device: Path, field: NfcField, br
         staff.sees("green", "TOPPED UP")
         field.present_again(selling, staff)
         wristbands("Credit without receipt", "1.50")
-        staff.touch("OK")
-        staff.sees("green", "REFUNDED")
+        staff.touch("OK", "Overcharged")
+        staff.sees("green", "CREDITED")
         staff.reads("Your balance: EUR 21.50")
         number = field.present_again(selling, staff)["wristband"]
         wristbands("Sync balance")

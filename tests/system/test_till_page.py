@@ -49,6 +49,41 @@ def top_up(staff, till, printer):
     staff.choose("Done")
 
 
+def correct_top_ups(staff, till):
+    """A top-up by card is lowered, one in cash is voided, and the guest gets a credit."""
+    staff.type("15")
+    staff.touch("Top up")
+    staff.choose("Card")
+    staff.sees("amber", "CARD CHARGED?")
+    till.present("other")
+    staff.sees("green", "TOPPED UP")
+    staff.choose("Void")
+    staff.touch("Correct the amount", "5", "OK")
+    staff.sees("amber", "REFUND TO CARD")
+    staff.choose("Card")
+    staff.sees("amber", "CARD REFUNDED?")
+    staff.choose("Yes")
+    staff.sees("green", "VOIDED")
+    till.remove_wristband()
+
+    staff.touch("8", "Top up")
+    staff.sees("plain", "TOP-UP")
+    till.present("other")
+    staff.sees("green", "TOPPED UP")
+    till.remove_wristband()
+    staff.touch("More", "Wristbands", "Void or correct top-up", "Void last top-up")
+    staff.sees("plain", "VOID TOP-UP")
+    till.present("other")
+    staff.sees("green", "VOIDED")
+    till.remove_wristband()
+
+    staff.touch("More", "Wristbands", "Credit without receipt", "2", "OK", "Goodwill")
+    staff.sees("plain", "CREDIT")
+    till.present("other")
+    staff.sees("green", "CREDITED")
+    till.remove_wristband()
+
+
 def return_deposits(staff, till):
     """Three cups go onto a wristband, and a glass is paid back in cash."""
     staff.touch("Return deposit", "Cup", "3", "OK")
@@ -100,7 +135,7 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
     gate = stack.enter_context(start_gateway(gateway, port_of(stack.enter_context(start_settlement(ledger)))))
     till = Reader(enrol(office, "Entrance", "till"), stack)
     printer = NetworkPrinter(stack)
-    till.start(peer_option(gate), "--screen=0", printer.option)
+    till.start(peer_option(gate), "--screen=0", printer.option, "--card-terminal", "by hand")
     till.request("float 100")
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     screenshots = os.environ.get("TAPMESH_SCREENSHOTS")
@@ -109,14 +144,18 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
     staff.reads("Return deposit")
     top_up(staff, till, printer)
     return_deposits(staff, till)
+    correct_top_ups(staff, till)
 
     report = count(staff, till, "117")
-    assert (report["back"], report["deposits_minor"], report["credits_minor"]) == (4, -900, 0)
+    assert (report["back"], report["deposits_minor"], report["credits_minor"]) == (4, -900, 200)
+    assert (report["voided_top_ups_minor"], report["credits_by_reason"]) == (1800, {"goodwill": 200})
     assert report["drawer"]["difference_minor"] == 0
     close_after_second_shift(staff, till, printer)
     assert not any(gallery.problems.values())
 
-    eventually(lambda: ledger_report(ledger)["accounts"].get("top_up_cash") == 2000)
+    eventually(lambda: ledger_report(ledger)["accounts"].get("top_up_cash") == 2500)
     eventually(lambda: takings(ledger)["total"]["deposits_returned_minor"] == 900)
-    assert {row["product"]: row["quantity"] for row in takings(ledger)["products"]} == {"Cup": -3, "Glass": -1}
+    eventually(lambda: len(takings(ledger)["adjustments"]) == 2)
+    products = {row["product"]: row["quantity"] for row in takings(ledger)["products"]}
+    assert products == {"Cup": -3, "Glass": -1, "refunds without a receipt": 0}
     assert section(run_ok(SETTLEMENT, "show", "--dir", ledger), "Deposits and tips")[-1][2] == "9.00"

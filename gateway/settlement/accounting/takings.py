@@ -16,7 +16,7 @@ from gateway.settlement.accounting.sales_journal import RegisterShift
 from mesh.core.certificate import DeviceCertificate
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.till import ClosingTotals
-from mesh.views.register.day import BusinessDay, CashierTotal
+from mesh.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
 from mesh.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL
 from mesh.views.sales.journal import JournalRecord
@@ -168,6 +168,15 @@ class TakingsReport:
             for number, total in day.cashiers.items():
                 totals[register.serial, number] += total
         return dict(totals)
+
+    def adjustments(self) -> list[tuple[DeviceCertificate, AdjustmentGroup, SalesTotal]]:
+        """Return the voids of top-ups and the credits without a receipt, by device, cashier and reason."""
+        totals: defaultdict[tuple[int, AdjustmentGroup], SalesTotal] = defaultdict(SalesTotal)
+        for register, day, _ in self.shifts:
+            for group, total in day.adjustments.items():
+                totals[register.serial, group].add(total.quantity, total.gross_minor, None)
+        rows = [(self.devices[serial], group, total) for (serial, group), total in totals.items()]
+        return sorted(rows, key=lambda row: (row[0].name, row[0].serial, row[1].cashier, -row[2].gross_minor))
 
 
 def compute_takings(

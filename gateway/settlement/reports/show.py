@@ -17,7 +17,7 @@ from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.drawer_report import drawer_lines
 from gateway.settlement.reports.report import LISTED_MAX, total_risk
-from gateway.settlement.reports.takings_report import REFUNDS_NOTE, deposit_lines
+from gateway.settlement.reports.takings_report import REFUNDS_NOTE, adjustment_lines, deposit_lines
 from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ENTRY_SEQ_MAX
@@ -48,6 +48,7 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
         format_section("Owed to each bar", _owed_lines(takings, money)),
         deposit_lines(takings, money),
         drawer_lines(takings, money),
+        adjustment_lines(takings, money, ledger.cashier_names()),
         format_section("Largest wristband balances", _balance_lines(ledger, money)),
         format_section("Double spends", incidents.case_lines(conflicts, money)),
         format_section("Losses and amounts in suspense", incidents.loss_lines(ledger.losses(), money)),

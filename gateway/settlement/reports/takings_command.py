@@ -152,6 +152,7 @@ def _text_lines(
         takings_report.payment_lines(report, money),
         takings_report.deposit_lines(report, money),
         takings_report.cashier_lines(report, money, cashiers),
+        takings_report.adjustment_lines(report, money, cashiers),
         takings_report.product_lines(report.products, config.currency),
         finality.lines(),
     )

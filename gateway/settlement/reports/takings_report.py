@@ -14,8 +14,11 @@ from mesh.commands.table import format_section, join_sections
 from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
+from mesh.views.register.day import AdjustmentGroup
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
+from mesh.views.register.z_report import CREDIT_LABELS
 from mesh.views.reports.labels import cashier_label, product_title, rate_title, register_labels
+from mesh.views.sales.totals import SalesTotal
 from mesh.views.wristbands.number import wristband_number
 
 _COLUMNS: Final = ("device", "hour", "sales", "sold", "given back", "to be paid", "put on wristbands", "paid out")
@@ -91,6 +94,23 @@ def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int,
     return format_section("By cashier", [*format_amounts("Cashier", rows, money), note])
 
 
+def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int, str]) -> Iterable[str]:
+    """Return the voids of top-ups and the credits without a receipt, by till and cashier."""
+    labels, void_rows, credit_rows = register_labels(report.devices.values()), [], []
+    for device, (cashier, reason), total in report.adjustments():
+        who = ", ".join(filter(None, (labels[device.serial], cashier_label(names, cashier))))
+        figures = {"Number": total.quantity, "Amount": total.gross_minor}
+        if reason is None:
+            void_rows.append((who, figures))
+        else:
+            credit_rows.append((f"{who}: {CREDIT_LABELS[reason]}", figures))
+    table = partial(format_amounts, money=money, counts=["Number"])
+    return join_sections(
+        format_section("Voided top-ups, already deducted from the top-ups", table("Till and cashier", void_rows)),
+        format_section("Credits without receipt", table("Till, cashier and reason", credit_rows)),
+    )
+
+
 def product_lines(products: ProductTotals, currency: Currency) -> Iterable[str]:
     """Return the sales by product, largest first, and by VAT rate."""
     if set(products.by_name) <= {OPEN_AMOUNT_LABEL}:
@@ -152,11 +172,26 @@ def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str,
             describe(serial) | {"cashier": number, "name": names.get(number)} | asdict(total)
             for (serial, number), total in sorted(report.by_cashier().items())
         ],
+        "adjustments": [
+            describe(device.serial) | _adjustment_fields(group, total, names)
+            for device, group, total in report.adjustments()
+        ],
         "products": [{"product": name} | asdict(total) for name, total in sorted(products.by_name.items())],
         "rates": [
             {"rate": rate, "gross_minor": total.gross_minor, "net_minor": total.net_minor}
             for rate, total in sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0])
         ],
+    }
+
+
+def _adjustment_fields(group: AdjustmentGroup, total: SalesTotal, names: Mapping[int, str]) -> dict[str, object]:
+    return {
+        "cashier": group.cashier,
+        "name": names.get(group.cashier),
+        "type": "top_up_void" if group.reason is None else "credit",
+        "reason": None if group.reason is None else group.reason.name.lower(),
+        "count": total.quantity,
+        "amount_minor": total.gross_minor,
     }
 
 

@@ -50,8 +50,8 @@ def build_timeline(history: DeviceHistory) -> list[TimelineRow]:
 
 
 def _is_listed(log: LogHistory, entry: HistoryEntry, *, has_money: bool) -> bool:
-    """A supplement is committed with the next entry, and a CLOSE with its END, so neither is a place for a cutoff."""
-    if entry.kind in {Kind.GENESIS, Kind.SUPPLEMENT, Kind.CLOSE}:
+    """Return False for entries that are committed with the next one, and so are no place for a cutoff."""
+    if entry.kind in {Kind.GENESIS, Kind.ADJUSTMENT, Kind.SUPPLEMENT, Kind.CLOSE}:
         return False
     return log.is_money or not has_money or entry.kind == Kind.END
 

@@ -13,11 +13,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, field, replace
 from itertools import groupby
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from mesh.core.chain import Fields
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
+from mesh.entries.adjustment import CreditReason
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import DiscountReason, LineKind, decode_sale
 from mesh.entries.tap_body import decode_tap
@@ -51,6 +52,13 @@ class DiscountTotal:
 
     quantity: int = 0
     minor: int = 0
+
+
+class AdjustmentGroup(NamedTuple):
+    """A cashier's credits without a receipt for one reason or, if `reason` is None, voids of top-ups."""
+
+    cashier: int
+    reason: CreditReason | None = None
 
 
 @dataclass(slots=True)
@@ -130,6 +138,8 @@ class BusinessDay:
     credits_minor: int = 0
     """Refunds to wristbands without a receipt."""
     card_top_ups_minor: int = 0
+    adjustments: defaultdict[AdjustmentGroup, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
+    """Their numbers and positive amounts. All amounts of top-ups are net of these voids."""
     signed_after_restore: bool = False
     """True if the Z report differs only because the register had lost entries (:mod:`mesh.views.register.replay`)."""
     journal: Journal = field(default_factory=Journal, init=False, repr=False, compare=False)
@@ -157,6 +167,10 @@ class BusinessDay:
     def refunds_minor(self) -> int:
         """The sum of the refund receipts, which `sold_minor` contains."""
         return sum(cashier.refunds_minor for cashier in self.cashiers.values())
+
+    def adjusted_minor(self, reason: CreditReason | None) -> int:
+        """Return the sum of all cashiers' adjustments with this :attr:`AdjustmentGroup.reason`."""
+        return sum(total.gross_minor for group, total in self.adjustments.items() if group.reason is reason)
 
     @property
     def cash_moved_minor(self) -> int:
@@ -187,7 +201,7 @@ class BusinessDay:
         drawer = self.drawer
         cash = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor)
         other = (self.unitemised_minor, self.credits_minor, self.card_top_ups_minor)
-        return not (self.receipts or any(cash) or any(other) or drawer.taken_out)
+        return not (self.receipts or any(cash) or any(other) or drawer.taken_out or self.adjustments)
 
     def ties_out(self, signed: ClosingTotals | None) -> bool:
         """True unless the register signed other totals. Earlier releases expected sales before the float twice."""
@@ -277,10 +291,14 @@ def _add_receipts_and_cashiers(day: BusinessDay, records: Iterable[JournalRecord
         for posting in postings:
             if posting.account is SalesAccount.TOP_UPS:
                 day.cashiers[cashier].top_ups_minor -= posting.amount_minor
+                if posting.quantity < 0:
+                    day.adjustments[AdjustmentGroup(cashier)].add(-posting.quantity, posting.amount_minor, None)
             elif posting.account is SalesAccount.PAYOUTS:
                 day.cashiers[cashier].paid_out_minor += posting.amount_minor
             elif posting.account is SalesAccount.CREDITS:
                 day.cashiers[cashier].credits_minor += posting.amount_minor
+                group = AdjustmentGroup(cashier, CreditReason(posting.reason))
+                day.adjustments[group].add(posting.quantity, posting.amount_minor, None)
 
 
 def _add_postings(day: BusinessDay, postings: Tally) -> None:

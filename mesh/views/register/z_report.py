@@ -9,6 +9,7 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.text import printable
+from mesh.entries.adjustment import CreditReason
 from mesh.entries.definition import DisplayValue
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.entries.sale import DiscountReason
@@ -26,6 +27,13 @@ DISCOUNT_LABELS: Final[Mapping[DiscountReason, str]] = {
     DiscountReason.GIFT: _("On the house"),
     DiscountReason.ARTIST: _("Artists"),
     DiscountReason.SPILLED: _("Spilled"),
+}
+CREDIT_LABELS: Final[Mapping[CreditReason, str]] = {
+    CreditReason.OVERCHARGED: _("Overcharged"),
+    CreditReason.UNDELIVERED: _("Order not received"),
+    CreditReason.GOODWILL: _("Goodwill"),
+    CreditReason.OTHER: _("Other reason"),
+    CreditReason.UNSTATED: _("No reason given"),
 }
 
 
@@ -79,6 +87,7 @@ def z_report_sections(
         builder.payments(),
         builder.discounts(),
         builder.without_receipts(),
+        builder.voids(),
         builder.cashiers(),
         builder.drawer(),
         builder.opening(),
@@ -141,13 +150,18 @@ class _Sections:
             yield _row(f" {label}", self._money(total.minor), str(total.quantity))
 
     def without_receipts(self) -> Iterator[ReportRow]:
-        rows = self._amounts(
-            (_("Wristband sales"), self.day.unitemised_minor),
-            (_("Wristband refunds"), -self.day.credits_minor),
-            (_("Top-ups by card"), self.day.card_top_ups_minor),
-        )
+        day = self.day
+        rows = [
+            *self._amounts((_("Wristband sales"), day.unitemised_minor), (_("Wristband credits"), -day.credits_minor)),
+            *self._amounts(*((label, -day.adjusted_minor(why)) for why, label in CREDIT_LABELS.items()), indent="  "),
+            *self._amounts((_("Top-ups by card"), day.card_top_ups_minor)),
+        ]
         if rows:
             yield from (self._text(_("WITHOUT A RECEIPT")), *rows)
+
+    def voids(self) -> Iterator[ReportRow]:
+        if rows := self._amounts((_("Already deducted"), -self.day.adjusted_minor(None))):
+            yield from (self._text(_("VOIDED TOP-UPS")), *rows)
 
     def cashiers(self) -> Iterator[ReportRow]:
         cashiers = _active_cashiers(self.day)
@@ -159,7 +173,7 @@ class _Sections:
             yield _row(f" {name[:18]}", self._money(total.minor), str(total.receipts))
             yield from self._amounts(
                 (_("Of which refunds"), -total.refunds_minor),
-                (_("Wristband refunds"), -total.credits_minor),
+                (_("Wristband credits"), -total.credits_minor),
                 (_("Top-ups"), total.top_ups_minor),
                 (_("Payouts"), -total.paid_out_minor),
                 indent="  ",
@@ -287,6 +301,8 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
         "refunds_minor": day.refunds_minor,
         "unitemised_minor": day.unitemised_minor,
         "credits_minor": day.credits_minor,
+        "credits_by_reason": {why.name.lower(): minor for why in CreditReason if (minor := day.adjusted_minor(why))},
+        "voided_top_ups_minor": day.adjusted_minor(None),
         "card_top_ups_minor": day.card_top_ups_minor,
         "tenders": {
             method.name.lower(): {"in_minor": total.in_minor, "back_minor": total.back_minor}

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from mesh.core.chain import Fields
 from mesh.core.entry import ENTRY_VERSION, Entry
 from mesh.core.kinds import Kind, Operation
+from mesh.entries.adjustment import Adjustment, decode_adjustment
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import decode_abort, peek_tap
@@ -59,8 +60,8 @@ class JournalRecord(NamedTuple):
     """The number of the entry's night, if the journal can look it up. A receipt has the night of its first tap."""
 
 
-_Unmatched = tuple[SalesAccount, int, int, int, int, int]
-"""A tap without a receipt: (account, amount, quantity, cashier, time, night)."""
+_Unmatched = tuple[SalesAccount, int, int, int, int, int, int]
+"""A tap without a receipt: (account, amount, quantity, reason, cashier, time, night)."""
 
 
 class Journal:
@@ -83,6 +84,8 @@ class Journal:
         self._signed_in: int | None = None
         self._supplement: tuple[bytes, int, Supplement] | None = None
         """The latest supplement, after the log id and seq of the entry that it describes."""
+        self._adjustment: tuple[bytes, int, Adjustment] | None = None
+        """The latest adjustment, likewise."""
         self._seen: set[bytes] = set()
         """The bodies of taps and the nonces of sales."""
         self._remember: Callable[[bytes], None] = self._seen.add if deduplicate else lambda key: None
@@ -104,13 +107,17 @@ class Journal:
             supplement = self._supplement[2] if self._supplement[:2] == (log_id, seq) else None
             self._supplement = None
         if kind == _TAP:
-            return self._post_tap(body, time_ms, supplement)
+            latest = self._adjustment
+            adjustment = latest[2] if supplement and latest and latest[:2] == (log_id, seq) else None
+            return self._post_tap(body, time_ms, supplement, adjustment)
         if kind == _SALE:
             return self._post_sale(body, time_ms, supplement)
         if kind == Kind.TILL:
             return self._post_till(decode_till(body), time_ms, supplement)
         if kind == Kind.SUPPLEMENT:
             self._supplement = log_id, seq + 1, decode_supplement(body)
+        elif kind == Kind.ADJUSTMENT:
+            self._adjustment = log_id, seq + 2, decode_adjustment(body)
         elif kind == Kind.ABORT:
             self._aborted.add(tap_id := decode_abort(body).tap_id)
             self._withdraw_tap(tap_id, time_ms)
@@ -120,8 +127,8 @@ class Journal:
         """Return the records of the taps that have no receipt so far."""
         method, taps = PaymentMethod.WRISTBAND, (*self._reversals, *self._unmatched.values())
         records = tuple(
-            JournalRecord(self._shift, cashier, time_ms, transfer(method, amount, account, quantity), night=night)
-            for account, amount, quantity, cashier, time_ms, night in taps
+            JournalRecord(self._shift, cashier, time_ms, transfer(method, amount, account, count, reason), night=night)
+            for account, amount, count, reason, cashier, time_ms, night in taps
         )
         self._flushed |= self._unmatched
         self._unmatched.clear()
@@ -137,7 +144,9 @@ class Journal:
             if excess and tap_id not in self._aborted
         ]
 
-    def _post_tap(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
+    def _post_tap(
+        self, body: bytes, time_ms: int, supplement: Supplement | None, adjustment: Adjustment | None
+    ) -> tuple[JournalRecord, ...]:
         if body in self._seen:
             return ()
         self._remember(body)
@@ -147,9 +156,10 @@ class Journal:
             account, sign, quantity = _PAYMENT_OPERATIONS[operation]
             earlier_minor = self._unmatched[tap_id][1] if tap_id in self._unmatched else 0  # The id was used twice.
             total_minor = earlier_minor + sign * amount_minor
-            self._unmatched[tap_id] = account, total_minor, quantity, cashier, time_ms, self._night
+            reason = 0 if adjustment is None else adjustment.credit_reason
+            self._unmatched[tap_id] = account, total_minor, quantity, reason, cashier, time_ms, self._night
             return ()
-        postings = tap_postings(operation, amount_minor, supplement)
+        postings = tap_postings(operation, amount_minor, supplement, bool(adjustment and adjustment.top_up))
         return (JournalRecord(self._shift, cashier, time_ms, postings, night=self._night),) if postings else ()
 
     def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
@@ -191,13 +201,15 @@ class Journal:
             return tap[1]
         if (tap := self._flushed.pop(tap_id, None)) is None:
             return 0
-        account, amount_minor, quantity, cashier, _, _ = tap
-        self._reversals.append((account, -amount_minor, -quantity, cashier, time_ms, self._night))
+        account, amount_minor, quantity, reason, cashier, _, _ = tap
+        self._reversals.append((account, -amount_minor, -quantity, reason, cashier, time_ms, self._night))
         return amount_minor
 
 
 @lru_cache(maxsize=1024)
-def tap_postings(operation: int, amount_minor: int, supplement: Supplement | None) -> Postings:
+def tap_postings(
+    operation: int, amount_minor: int, supplement: Supplement | None, is_correction: bool = False
+) -> Postings:
     """Return the postings of a tap without a receipt. A reissue has none. Cached, because a few amounts recur."""
     if operation in _PAYMENT_OPERATIONS:
         account, sign, quantity = _PAYMENT_OPERATIONS[operation]
@@ -206,7 +218,8 @@ def tap_postings(operation: int, amount_minor: int, supplement: Supplement | Non
     if operation in CASH_IN_OPERATIONS:
         postings = transfer(facts.method, amount_minor, SalesAccount.TOP_UPS, 1)
     elif operation == Operation.PAYOUT:
-        postings = transfer(PaymentMethod.CASH, -amount_minor, SalesAccount.PAYOUTS, 1)
+        account, quantity = (SalesAccount.TOP_UPS, -1) if is_correction else (SalesAccount.PAYOUTS, 1)
+        postings = transfer(facts.method, -amount_minor, account, quantity)
     else:
         return ()
     return postings + rounding_postings(facts.rounding_minor)

@@ -34,6 +34,7 @@ class SalesAccount(IntEnum):
     UNPOSTED = auto()
     """Wristband payments on receipts whose taps are missing or invalid, and which the venue therefore does not owe."""
     TOP_UPS = auto()
+    """Credited with top-ups, and debited with their voids."""
     PAYOUTS = auto()
     CASH_MOVEMENTS = auto()
     """Cash that staff put into the drawer or take out of it."""
@@ -84,7 +85,7 @@ class Posting(NamedTuple):
     product: int = 0
     """The product's number in the price list with the digest `catalogue`; 0 for a typed amount."""
     reason: int = 0
-    """`GIFTS` only: a :class:`mesh.entries.sale.DiscountReason`."""
+    """A `DiscountReason` for `GIFTS`, and a `CreditReason` for `CREDITS`."""
     is_tender: bool = False
     """True for a payment on a receipt."""
 
@@ -120,9 +121,12 @@ def _discount_postings(catalogue: bytes, lines: Sequence[OrderLine]) -> Iterator
             yield Posting(SalesAccount.WAIVED, -amount, PaymentMethod.GIVEN, *tags)
 
 
-def transfer(method: PaymentMethod, amount_minor: int, account: SalesAccount, quantity: int = 0) -> Postings:
+def transfer(
+    method: PaymentMethod, amount_minor: int, account: SalesAccount, quantity: int = 0, reason: int = 0
+) -> Postings:
     """Debit the method's account and credit `account`. The amount is negative if the register gives money out."""
-    return Posting(PAYMENT_ACCOUNTS[method], amount_minor, method), Posting(account, -amount_minor, method, quantity)
+    debit = Posting(PAYMENT_ACCOUNTS[method], amount_minor, method)
+    return debit, Posting(account, -amount_minor, method, quantity, reason=reason)
 
 
 def rounding_postings(rounding_minor: int) -> Postings:

@@ -119,3 +119,18 @@ def check_takings_by_cashier_and_vat_rate(outcome):
         )
     else:
         assert all(name == "nobody" or not any(cashier(part).values()) for name, part in tally.by("cashier").items())
+
+
+def check_voids_and_credits(outcome):
+    rows = json.loads(tapmesh("settlement", "takings", "--dir", outcome.ledger, "--json"))["adjustments"]
+    found = add_up(
+        ((int(row["serial"]), row["name"] or "nobody", row["reason"] or "void", key), row[key])
+        for row in rows
+        for key in ("count", "amount_minor")
+    )
+    assert found == add_up(
+        ((record.tags.register, record.tags.cashier, record.adjustment, key), amount)
+        for record in outcome.tally.records
+        if record.adjustment
+        for key, amount in (("count", 1), ("amount_minor", record.accounts()[record.account]))
+    )

@@ -14,7 +14,7 @@ from mesh.core.kinds import Role
 from mesh.testing.shell.checkout import EmulatedWristband
 from mesh.testing.shell.determinism import run_deterministically
 from reader.chips.image import blank_image
-from tests.property.evening.station import Station
+from tests.property.evening.station import Station, TopUp
 from tests.property.evening.tally import Tally, parse_receipt, typed
 from tests.property.evening.venue import CASHIERS, CUP, PRODUCTS, Venue
 from tests.property.evening.visit import Visit
@@ -35,7 +35,7 @@ class Evening:
         self._cash_increment = (5, 1, 10)[seed % 3]
         self._staff = []
         self._wristbands = [EmulatedWristband(f"band {n}", blank_image(bytes([n + 1]) * 8)) for n in range(WRISTBANDS)]
-        self._balances = Counter()
+        self._balances, self._writes = Counter(), Counter()
 
     @property
     def tally(self):
@@ -46,6 +46,7 @@ class Evening:
             self.order: 30,
             self.refund: 20,
             self.top_up: 6,
+            self.correct_top_up: 7,
             self.pay_out: 2,
             self.credit: 2,
             self.change_shift: 5,
@@ -157,7 +158,52 @@ class Evening:
         await self._serve_at_till(station, "payout", "payouts")
 
     async def credit(self, station):
-        await self._serve_at_till(station, f"refund {typed(self._rng.randint(1, 900))}", "credits")
+        reason = self._rng.choice(["", "goodwill", "overcharged"])
+        await self._serve_at_till(station, f"refund {typed(self._rng.randint(1, 900))} {reason}", "credits")
+
+    async def correct_top_up(self, station):
+        """Void the last top-up or change its amount, also if that must be refused, and often twice."""
+        if Role.TILL not in station.host.roles:
+            return
+        if station.last_top_up is None or self._rng.random() < 0.6:
+            await self.top_up(station)
+        for _ in range(self._rng.randint(1, 2) if station.last_top_up else 0):
+            top_up = station.last_top_up
+            lower = self._rng.randint(100, top_up.amount - 100) if top_up.amount > 200 else 0
+            await self._correct(station, top_up, self._rng.choice([0, 0, lower, lower, top_up.amount + 1003]))
+
+    async def _correct(self, station, top_up, amount):
+        band, change = top_up.wristband, amount - top_up.amount
+        obstacles = {
+            "second void": not top_up.amount,
+            "void in a later shift": top_up.shift != station.shift.z,
+            "void after spending": top_up.writes != self._writes[band.name],
+            "raised card top-up": change > 0 and not top_up.cash,
+        }
+        obstacle = next((name for name, applies in obstacles.items() if applies), None)
+        guests = [self._rng.choice([band, band, *self._wristbands]), band]
+        command = f"correct topup {typed(amount)}" if amount else "void topup"
+        visit = await Visit(station, self._rng, self.seen, guests).run(command)
+        moved, loaded = visit.moved, -await self._charged(station, visit)
+        if obstacle or not (visit.completed or visit.owed_card_refund):
+            assert not (loaded or any(moved.values()) or visit.completed), (obstacle, moved)
+            self.seen[obstacle or "lost void"] += 1
+        elif not top_up.cash:
+            assert moved == Counter(card=loaded) and loaded in {0, change}, (moved, loaded)
+            station.record(Counter(card=change), "top_ups", adjustment="void")
+            if not loaded:  # The card was not refunded, and a new top-up put the money back.
+                station.record(Counter(card=-change), "top_ups")
+            self.seen["void by card" if loaded else "void put back"] += 1
+            self._note_top_up(station, band, amount if loaded else -change, 0)
+        else:
+            assert (loaded, moved["card"]) == (change, 0)
+            self._check_rounding(top_up.cash + moved["cash"], top_up.cash + moved["cash"] - amount)
+            station.record(moved, "top_ups", rounding=moved["cash"] - change, adjustment="void" * (change < 0))
+            self.seen["raised top-up" if change > 0 else "lowered top-up" if amount else "voided top-up"] += 1
+            self._note_top_up(station, band, amount, top_up.cash + moved["cash"])
+
+    def _note_top_up(self, station, wristband, amount, cash):
+        station.last_top_up = TopUp(wristband, amount, cash, station.shift.z, self._writes[wristband.name])
 
     async def _serve_at_till(self, station, command, account, wristband=None):
         if Role.TILL not in station.host.roles:
@@ -168,12 +214,15 @@ class Evening:
         if not visit.completed:
             assert not loaded and not any(moved.values()), moved
         elif account == "credits":
-            assert command == f"refund {typed(loaded)}" and not any(moved.values())
-            station.record(Counter(wristband=-loaded), account)
+            _, amount, reason = command.split(" ")
+            assert amount == typed(loaded) and not any(moved.values())
+            station.record(Counter(wristband=-loaded), account, adjustment=reason or "unstated")
         else:
             assert (moved["card"], moved["cash"]) == (loaded, 0) or not moved["card"]
             self._check_rounding(moved["cash"], moved.total() - loaded)
             station.record(moved, account, rounding=moved.total() - loaded)
+            if account == "top_ups":
+                self._note_top_up(station, guests[0], loaded, moved["cash"])
             is_between_shifts = station.shift.z > 1 and not station.is_open
             self.seen["cash between a count and a float"] += is_between_shifts and moved["cash"] != 0
         self.seen[f"{account} by card" if moved["card"] else account] += visit.completed
@@ -184,6 +233,7 @@ class Evening:
         for wristband in visit.wristbands_used:
             *_, screen = await station.host.present(wristband)
             self._balances[wristband.name] = screen.fields.get("balance_minor", 0)
+            self._writes[wristband.name] = screen.fields.get("seq", 0)
         return before - self._balances.total()
 
     def _check_rounding(self, cash, rounding):

@@ -1,6 +1,7 @@
 """Compares a register's own reports with the tally: its X and Z reports, and `tapmesh report`."""
 
 import json
+from collections import Counter
 
 from tests.property.evening.outcome import csv_amounts, product_label, tapmesh
 from tests.property.evening.tally import Tally, add_up, flatten, line_totals, local_hour
@@ -73,6 +74,7 @@ def _check_shift(report, shift, register_tally):
     )
     assert sum(total["minor"] for total in report["not_paid"].values()) == tally.accounts["gifts"]
     assert flatten(report["cashiers"]) == flatten({name: cashier(part) for name, part in tally.by("cashier").items()})
+    assert Counter(report["credits_by_reason"], void=report["voided_top_ups_minor"]) == tally.adjustments
     _check_cash_movements(report["drawer"], tally)
     stated = [report["drawer"][f"{name}_minor"] for name in ("expected", "counted", "difference")]
     if report["z"] is None:

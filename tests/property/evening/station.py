@@ -35,6 +35,19 @@ class Shift:
         return None if self.counted is None else -self.stolen
 
 
+@dataclass
+class TopUp:
+    """A top-up as its cashier remembers it, corrections included."""
+
+    wristband: object
+    amount: int
+    cash: int
+    """The cash that the drawer keeps for it; 0 if a card paid."""
+    shift: int
+    writes: int
+    """The wristband's write counter afterwards."""
+
+
 class Station:
     def __init__(self, host, clock, rng, seen):
         self.host, self.cashier, self.shifts, self.tally = host, "", [Shift(z=1)], Tally()
@@ -42,6 +55,7 @@ class Station:
         """The X and Z reports that the register showed, as (JSON fields, shift, the register's tally at that time)."""
         self.guests = {}
         """The wristbands of each sale's guests, by receipt number."""
+        self.last_top_up = None
         self._clock, self._rng, self._seen = clock, rng, seen
 
     @property
@@ -56,8 +70,8 @@ class Station:
         hour = local_hour(self._clock.now_ms())
         return Tags(self.host.bar, self.host.serial, self.shift.z, self.cashier or "nobody", hour)
 
-    def record(self, moved, account="", *, receipt=None, rounding=0):
-        record = Record(self.tags(), moved, account, receipt, rounding)
+    def record(self, moved, account="", *, receipt=None, rounding=0, adjustment=""):
+        record = Record(self.tags(), moved, account, receipt, rounding, adjustment)
         self.shift.cash += moved["cash"]
         self.shift.tally.records.append(record)
         self.tally.records.append(record)

@@ -104,6 +104,8 @@ class Record(NamedTuple):
     account: str = ""
     receipt: Receipt | None = None
     rounding: int = 0
+    adjustment: str = ""
+    """The reason for a credit without a receipt, or "void" if all or part of a top-up was taken back."""
 
     def accounts(self):
         """Return the visit's amounts by account, debits positive."""
@@ -160,6 +162,10 @@ class Tally:
     @property
     def payments(self):
         return add_up(pair for receipt in self.receipts for pair in receipt.payments.items())
+
+    @property
+    def adjustments(self):
+        return add_up((one.adjustment, one.accounts()[one.account]) for one in self.records if one.adjustment)
 
     @property
     def owed(self):

@@ -13,7 +13,7 @@ POWER_CUT_SHARE = 0.1
 DISK_OPERATIONS_MAX = 16
 _MANNERS = {"in cash": "cash", "by card": "card", "by voucher": "voucher", "by wristband": "wristband"}
 _TO_THE_GUEST = re.compile(
-    r"(?i)refund of|payout of|void of|still to refund|refunded before|not refunded"
+    r"(?i)refund of|receipt of|payout of|void of|still to refund|refunded before|not refunded"
     r"|as it was paid|that paid:|by voucher: return"
 )
 
@@ -59,6 +59,8 @@ class Visit:
         self.completed = False
         """False if the order was cancelled, declined or lost in a power cut."""
         self.cancelled_in_ledger = False
+        self.owed_card_refund = False
+        """True if the void of a top-up got as far as asking for a refund to the card."""
         self.wristbands_used = []
         self._station, self._host, self._rng, self._seen = station, station.host, rng, seen
         self._wristbands, self._is_wristband_gone = list(wristbands), rng.random() < 0.5
@@ -69,7 +71,7 @@ class Visit:
         self._is_over = self._is_cancelling = False
 
     async def run(self, command):
-        self._command = command.split()[0]
+        self._command = "correction" if "topup" in command.split()[1:] else command.split()[0]
         screens = await self._type(command)
         for _ in range(STEPS_MAX):
             self._confirm(screens)
@@ -114,8 +116,14 @@ class Visit:
                 self._read_completion(screen)
             case "green" | "paid_before_restart" if not self._is_cancelling:
                 self._is_over = self.completed = True
-                if self._command in {"topup", "payout"} and not self._terminal_charged:
+                if (self._command in {"topup", "payout"} and not self._terminal_charged) or (
+                    self._command == "correction" and not self.owed_card_refund
+                ):
                     self.moved["cash"] += cash_due(screen)
+            case "card_refund_due" | "ask_terminal" if self._command == "correction":
+                self.owed_card_refund = True
+            case "top_up_refunded":
+                self._is_over = self.completed = True
             case "cancelled" | "part_credited":
                 self.moved.subtract(stated_payments(screen.text.partition("Refund ")[2]))
                 if "Return the voucher" in screen.text:
@@ -157,7 +165,9 @@ class Visit:
         if self._is_cancelling:
             is_wanted = name == "not_the_one_that_paid" or (name == "void_armed" and not self._is_wristband_gone)
             return await (self._present(self._next_wristband()) if is_wanted else self._type("cancel"))
-        if self._command in {"topup", "payout", "refund"}:
+        if self._command == "correction" and name in {"card_refund_due", "card_not_charged"}:
+            return await (self._type("cancel") if self._rng.random() < 0.25 else self._pay_by_card())
+        if self._command in {"topup", "payout", "refund", "correction"}:
             return await self._use_till(screen)
         return await self._continue_order(screen)
 
@@ -231,7 +241,8 @@ class Visit:
             return await self._pay_by_wristband()
         if screen.name == "armed" and self._command == "topup" and self._rng.random() < 0.35:
             return await self._pay_by_card()
-        return await self._present(self._wristbands[0])
+        is_wrong = screen.name == "not_the_one_that_paid"
+        return await self._present(self._next_wristband() if is_wrong else self._wristbands[0])
 
     def _next_wristband(self):
         self._wristbands.append(self._wristbands.pop(0))

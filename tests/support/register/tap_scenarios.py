@@ -6,7 +6,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Final
 
-from reader.payments import cash, top_ups, voucher
+from reader.payments import cash, top_up_voids, top_ups, voucher
 from reader.payments.handler import PaymentNotice
 from reader.payments.table import HANDLERS
 from reader.tap.events import AnyNotice, TapNotice
@@ -20,7 +20,7 @@ ALL_NOTICES: Final[tuple[AnyNotice, ...]] = (
     *filter(None, (handler.repayment_notice for handler in HANDLERS.values())),
     *(
         value
-        for module in (cash, top_ups, voucher)
+        for module in (cash, top_up_voids, top_ups, voucher)
         for value in vars(module).values()
         if isinstance(value, PaymentNotice)
     ),

@@ -88,7 +88,7 @@ def test_each_kind_of_money_has_its_account(bar, band):
     ]
     (day,) = bar.days()
     assert day.expected_minor == 1320
-    assert {"Rounding 0.02", "Top-ups by card 10.00", "Wristband refunds -0.90", "Top-ups 20.00"} <= {*report(day)}
+    assert {"Rounding 0.02", "Top-ups by card 10.00", "Wristband credits -0.90", "Top-ups 20.00"} <= {*report(day)}
 
 
 def test_records_are_tagged_with_the_shift_and_the_cashier(bar, band):
@@ -120,7 +120,7 @@ def test_refund_and_payout_at_a_till_name_their_cashier(bar, band):
     band.tap(bar.log, Operation.REFUND, 9000)
     band.tap(bar.log, Operation.PAYOUT, 9000)
     text = report(bar.days()[0])
-    assert text[text.index("CASHIERS") + 1 :][:3] == ["Ben 0.00 0", "Wristband refunds -90.00", "Payouts -90.00"]
+    assert text[text.index("CASHIERS") + 1 :][:3] == ["Ben 0.00 0", "Wristband credits -90.00", "Payouts -90.00"]
 
 
 def test_supplement_describes_only_the_entry_that_follows_it(bar):

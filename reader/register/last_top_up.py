@@ -1,0 +1,114 @@
+"""Find a register's latest top-up, and turn `void topup` and `correct topup 50` into orders.
+
+Only the latest top-up can be corrected, until the drawer is counted or the night is closed. The tap machine decides the
+rest (:mod:`reader.payments.top_up_voids`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from itertools import chain, pairwise, takewhile
+from typing import NamedTuple
+
+from mesh.core.currency import Currency
+from mesh.core.entry import Entry
+from mesh.core.kinds import Kind, Operation
+from mesh.core.log_flags import stated_night
+from mesh.device.closing import reader_night
+from mesh.entries.adjustment import Adjustment, decode_adjustment
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.supplement import Supplement, decode_supplement
+from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
+from mesh.entries.till import decode_till
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.messages import _
+from mesh.shell.devices.device import Device
+from reader.orders.operations import TOP_UPS
+from reader.orders.recorded_top_up import RecordedTopUp
+from reader.register.drawer import RegisterError
+from reader.register.own_sales import scan_own_entries, take_supplement
+from reader.tap.commands import NewOrder
+
+
+class LastTopUp(NamedTuple):
+    top_up: RecordedTopUp
+    log_id: bytes
+    is_counted: bool
+    """True if the drawer has been counted since."""
+
+
+class _Tap(NamedTuple):
+    body: TapBody
+    supplement: Supplement
+    adjustment: Adjustment
+
+
+def find_last_top_up(entries: Iterable[Entry]) -> LastTopUp | None:
+    """Find the latest top-up that was not aborted, in money entries given newest first."""
+    aborted, corrections, is_counted = set[bytes](), dict[bytes, _Tap](), False
+    for (entry, previous), (_previous, before) in pairwise(pairwise(chain(entries, [None, None]))):
+        assert entry is not None
+        if entry.kind == Kind.ABORT:
+            aborted.add(decode_abort(entry.body).tap_id)
+        elif entry.kind == Kind.TILL:
+            is_counted |= decode_till(entry.body).closing is not None
+        elif entry.kind == Kind.TAP and (tap := _read_tap(entry, previous, before)).body.tap_id not in aborted:
+            if tap.adjustment.top_up:
+                corrections[tap.body.tap_id] = tap  # A restored register may sign a tap again.
+            elif tap.body.operation in TOP_UPS and tap.body.amount_minor:
+                return LastTopUp(_apply(corrections.values(), tap, entry.time_ms), entry.log_id, is_counted)
+    return None
+
+
+def _read_tap(entry: Entry, previous: Entry | None, before: Entry | None) -> _Tap:
+    supplement = take_supplement(entry, filter(None, [previous]))
+    if supplement is None:
+        return _Tap(decode_tap(entry.body), Supplement(0), Adjustment())
+    adjustment = Adjustment()
+    if before is not None and before.kind == Kind.ADJUSTMENT and before.id == supplement.prev:
+        adjustment = decode_adjustment(before.body)
+    return _Tap(decode_tap(entry.body), decode_supplement(supplement.body), adjustment)
+
+
+def _apply(corrections: Iterable[_Tap], top_up: _Tap, time_ms: int) -> RecordedTopUp:
+    """Apply the top-up's own corrections among these, which are given newest first."""
+    tap_id, original_minor = top_up.body.tap_id, top_up.body.amount_minor
+    taps = [*(tap for tap in corrections if tap.adjustment.top_up == tap_id), top_up]
+    amount_minor = original_minor if taps[0] is top_up else taps[0].adjustment.corrected_minor
+    payment = replace(top_up.supplement, rounding_minor=sum(tap.supplement.rounding_minor for tap in taps))
+    record = decode_record(taps[0].body.written[:RECORD_BYTES])
+    return RecordedTopUp(tap_id, time_ms, original_minor, amount_minor, record, payment)
+
+
+def ends_with_top_up(entries: Iterator[Entry]) -> bool:
+    """Return True if a top-up is newer than any receipt, in money entries given newest first."""
+    return find_last_top_up(takewhile(lambda entry: entry.kind != Kind.SALE, entries)) is not None
+
+
+async def build_correction(device: Device, corrected_minor: int, currency: Currency) -> NewOrder:
+    """Return the order that changes the latest top-up to this amount, or voids it for 0. Raise `RegisterError`."""
+    top_up = await _find_correctable(device)
+    change_minor = corrected_minor - top_up.amount_minor
+    if not change_minor:
+        text = _("the last top-up is already {amount}. Nothing was changed")
+        raise RegisterError(text.format(amount=currency.format(corrected_minor)))
+    if change_minor > 0 and top_up.payment.method is PaymentMethod.CARD:
+        text = _("the last top-up was paid by card. To raise it, make another top-up of {amount}")
+        raise RegisterError(text.format(amount=currency.format(change_minor)))
+    operation = Operation.TOP_UP if change_minor > 0 else Operation.PAYOUT
+    return NewOrder(operation, abs(change_minor), card=top_up.record.card, corrects=top_up)
+
+
+async def _find_correctable(device: Device) -> RecordedTopUp:
+    if device.history.is_incomplete:
+        raise RegisterError(_("this register was restored and still lacks entries. Connect it, then try again"))
+    if (last := await scan_own_entries(device, find_last_top_up)) is None:
+        raise RegisterError(_("no top-up has been made at this register yet"))
+    if not last.top_up.amount_minor:
+        raise RegisterError(_("the last top-up is already voided. Nothing was changed"))
+    night = reader_night(device.views, device.certificate)
+    made_in = stated_night(device.node.frontier.logs[last.log_id].genesis) or 1
+    if last.is_counted or night.is_closed or made_in < night.number:
+        raise RegisterError(_("the last top-up belongs to a closed shift or night. Make a payout instead"))
+    return last.top_up

@@ -1,0 +1,259 @@
+"""The void of a top-up returns money once, and only after the wristband has lost it."""
+
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.offline_limits import ConfiguredLimits
+from mesh.views.register.day import business_days
+from reader.display.panels import steady_panel
+from reader.orders.intent import Basket
+from reader.payments.abilities import Abilities
+from reader.payments.handler import Pay
+from reader.payments.top_up_voids import CARD_REFUND_DUE
+from reader.register.last_top_up import find_last_top_up
+from reader.tap import events
+from reader.tap.events import TapNotice
+from reader.tap.recovery import ReturnedEntries, apply_returned_entries
+from reader.wristbands.authorisation import DeclineReason
+from tests.support.register.checkout import EUR, greens, notices, reds
+from tests.support.register.orders import CARD, CASH, order, told
+from tests.support.register.partitions import Site
+from tests.support.register.tap_scenarios import balance, scenario
+
+TAP_STEPS = [events.StoreIntent, events.WriteSlot, events.ReadBack, events.CommitEntry, events.Show, events.DropIntent]
+
+
+def entries(till):
+    return [decode_entry(data) for data in till.log.entries[1:]]
+
+
+def last_top_up(till):
+    return find_last_top_up(reversed(entries(till))).top_up
+
+
+def day(till):
+    ((open_day, _),) = business_days(entries(till))
+    return open_day
+
+
+def top_up(till, amount_minor=50_000, *, by_card=False, chip=None):
+    chip = chip or till.world.chip(0)
+    till.ring(Operation.TOP_UP, amount_minor)
+    if by_card:
+        till.happens(Pay(CARD))
+        till.happens(events.CardCharged(b"77"))
+    assert greens(till.hold(chip))
+    return chip
+
+
+def correct(till, corrected_minor=0, recorded=None):
+    recorded = recorded or last_top_up(till)
+    change_minor = corrected_minor - recorded.amount_minor
+    operation = Operation.TOP_UP if change_minor > 0 else Operation.PAYOUT
+    till.world.tap_ids += 1
+    basket = Basket(operation, abs(change_minor), till.world.tap_ids.to_bytes(16), card=recorded.record.card)
+    return till.happens(events.Arm(replace(basket, corrects=recorded)))
+
+
+def decline_reason(screens):
+    (red,) = reds(screens)
+    assert not greens(screens)
+    return red.refusal.reason
+
+
+@scenario
+def test_till_without_the_reader_role_lowers_raises_and_voids(world, bar):
+    till, chip = world.counter("till", Role.TILL), world.chip(700)
+    world.round_cash_to(5)
+    top_up(till, 10_002, chip=chip)
+    for corrected_minor, cash_minor, text in (
+        (5003, 5005, "Return any cash paid above EUR 50.03"),
+        (6001, 6000, "pays EUR 60.01 in total"),
+        (0, 0, "Return any cash paid for it"),
+    ):
+        correct(till, corrected_minor)
+        assert steady_panel(till.machine, EUR, Abilities()).choices == ("cancel",)
+        assert text in told(till.hold(chip))
+        assert till.transactions[-1] == [Kind.ADJUSTMENT, Kind.SUPPLEMENT, Kind.TAP]
+        assert (balance(till, chip), day(till).expected_minor) == (700 + corrected_minor, cash_minor)
+        assert (day(till).drawer.top_ups_minor, last_top_up(till).amount_minor) == (corrected_minor, corrected_minor)
+    assert (day(till).adjusted_minor(None), day(till).drawer.paid_out_minor) == (4999 + 6001, 0)
+    assert not day(till).is_empty
+    bar.sale(700)
+    assert greens(bar.hold(chip))
+
+
+def test_only_the_unused_wristband_of_the_top_up_is_changed(world, bar):
+    other, chip = world.chip(60_000), top_up(bar)
+    correct(bar)
+    assert notices(bar.hold(other)) == [TapNotice.NOT_THE_ONE_THAT_PAID]
+    assert notices(bar.void_last()) == [TapNotice.VOID_ARMED], "a double touch does not cancel it"
+    offline = world.counter("offline", view=type(world.view)())
+    offline.sale(1)
+    assert greens(offline.hold(chip))
+    screens = bar.hold(chip)
+    assert decline_reason(screens) is DeclineReason.USED_SINCE and "return no money" in told(screens)
+    assert (balance(bar, chip), balance(bar, other)) == (50_000, 60_000)
+
+
+def test_second_void_is_declined_on_the_wristband_and_on_its_copy(world, bar):
+    chip = top_up(bar, 2000, chip=world.chip(5000))
+    copy, stale = chip.clone(), last_top_up(bar)
+    correct(bar)
+    assert greens(bar.hold(chip))
+    for presented, reason in ((chip, DeclineReason.USED_SINCE), (copy, DeclineReason.OLDER_STATE)):
+        correct(bar, recorded=stale)
+        assert decline_reason(bar.hold(presented)) is reason
+    assert balance(bar, chip) == 5000
+
+
+@pytest.mark.parametrize("repeats", [False, True], ids=["resumed", "entered again"])
+@pytest.mark.parametrize("step", TAP_STEPS)
+def test_power_cut_voids_once(bar, step, repeats):
+    chip = top_up(bar)
+    stale = last_top_up(bar)
+    correct(bar, 5000)
+    bar.hold(chip, killed_before=step)
+    bar.restart()
+    if repeats or step is events.StoreIntent:
+        correct(bar, 5000, stale)
+    (green,) = greens(bar.hold(chip))
+    assert (green.balance_minor, balance(bar, chip), day(bar).expected_minor) == (5000, 5000, 5000)
+    assert not bar.stored and not bar.machine.tap_id
+
+
+def test_cancelled_torn_void_leaves_the_top_up(bar):
+    chip = top_up(bar)
+    correct(bar)
+    assert notices(bar.hold(chip, torn_after=50)) == [TapNotice.HOLD_AGAIN]
+    bar.cancel()
+    assert (balance(bar, chip), day(bar).expected_minor) == (50_000, 50_000)
+    correct(bar)
+    assert greens(bar.hold(chip)) and day(bar).expected_minor == 0
+
+
+def test_torn_void_returns_nothing_once_a_copy_has_spent_the_top_up(world, bar):
+    chip, other = top_up(bar), world.counter("other")
+    copy = chip.clone()
+    correct(bar)
+    bar.hold(chip, away_after_write=True)
+    other.sale(500)
+    assert greens(other.hold(copy))
+    assert decline_reason(bar.hold(chip)) is DeclineReason.SPENT_ELSEWHERE
+    assert day(bar).expected_minor == 50_000
+
+
+@scenario
+def test_card_is_refunded_after_the_tap_and_only_once(world, bar):
+    chip = top_up(bar, by_card=True)
+    correct(bar, 5000)
+    bar.happens(Pay(CARD))
+    assert len(bar.at_terminal) == 1, "the wristband still has the money"
+    assert notices(bar.hold(chip)) == [CARD_REFUND_DUE]
+    assert steady_panel(bar.machine, EUR, Abilities()).choices == ("card", "cancel")
+    for event in (Pay(CASH), events.Arm(bar.basket(1, 99)), events.VoidLast(bytes(16))):
+        assert notices(bar.happens(event)) == [CARD_REFUND_DUE]
+    bar.happens(Pay(CARD))
+    assert notices(bar.happens(events.CardNotCharged())) == [TapNotice.CARD_NOT_CHARGED]
+    bar.happens(Pay(CARD))
+    assert notices(bar.happens(events.CardResultUnknown(is_manual=True))) == [TapNotice.ASK_TERMINAL]
+    assert notices([*bar.hold(chip), *bar.happens(Pay(CARD)), *bar.cancel()]) == [TapNotice.ASK_TERMINAL] * 3
+    assert notices(bar.happens(events.CardCharged())) == [TapNotice.TOP_UP_REFUNDED]
+    assert [amount for amount, _ in bar.at_terminal] == [50_000, -45_000, -45_000]
+    assert (balance(bar, chip), day(bar).card_top_ups_minor, day(bar).expected_minor) == (5000, 5000, 0)
+    assert bar.half is None and not bar.stored and not bar.sales
+    bar.sale(650)
+    assert greens(bar.hold(chip))
+
+
+@pytest.mark.parametrize("step", TAP_STEPS[1:])
+def test_card_refund_survives_a_power_cut(bar, step):
+    chip = top_up(bar, by_card=True)
+    correct(bar)
+    bar.hold(chip, killed_before=step)
+    bar.restart()
+    bar.hold(chip)
+    assert notices(bar.restart()) == [TapNotice.ASK_TERMINAL], "a restored store may be older than the refund"
+    bar.happens(events.CardNotCharged())
+    bar.happens(Pay(CARD))
+    bar.happens(events.CardCharged())
+    assert [amount for amount, _ in bar.at_terminal] == [50_000, -50_000]
+    assert (balance(bar, chip), day(bar).card_top_ups_minor, bar.half, bar.stored) == (0, 0, None, {})
+
+
+def test_torn_void_by_card_waits_for_another_saved_order(bar):
+    chip = top_up(bar, by_card=True)
+    correct(bar)
+    bar.hold(chip, away_after_write=True)
+    order(bar, 1000)
+    bar.happens(Pay(CASH, 500))
+    assert notices(bar.hold(chip)) == [TapNotice.FINISH_FIRST]
+    bar.happens(Pay(CASH))
+    assert notices(bar.hold(chip)) == [CARD_REFUND_DUE]
+
+
+def test_cancelled_card_refund_goes_back_on_the_wristband(bar):
+    chip = top_up(bar, by_card=True)
+    correct(bar)
+    bar.hold(chip)
+    assert notices(bar.cancel()) == [TapNotice.TOP_UP_PAID]
+    backup = bar.machine
+    (green,) = greens(bar.hold(chip))
+    assert (balance(bar, chip), day(bar).card_top_ups_minor, len(bar.at_terminal)) == (50_000, 50_000, 1)
+    restored, _ = apply_returned_entries(backup, ReturnedEntries(taps={green.intent.tap_id}))
+    assert restored.partial is None, "a restored till does not put it back again"
+
+
+def test_void_counts_towards_the_payout_cap(world, bar):
+    world.terms = replace(world.terms, stated=ConfiguredLimits(payout_cap_minor=30_000))
+    chip = top_up(bar)
+    correct(bar)
+    assert "in steps of at most EUR 300.00" in told(bar.hold(chip))
+    for corrected_minor in (20_000, 0):
+        correct(bar, corrected_minor)
+        assert greens(bar.hold(chip))
+
+
+def test_void_works_offline_and_uses_up_no_offline_limit(tmp_path):
+    with closing(Site(tmp_path)) as site:
+        till, bar = site.reader("till"), site.reader("bar")
+        till.is_online = bar.is_online = False
+        chip = top_up(till)
+        correct(till, 15_000)
+        assert greens(till.hold(chip))
+        bar.replica.pull(till.replica)
+        assert [bar.pay(chip, 5000) for _ in range(3)] == [5000] * 3
+
+
+def test_void_of_a_settled_top_up_needs_a_check_above_the_ceiling(tmp_path):
+    with closing(Site(tmp_path)) as site:
+        till, bar = site.reader("till"), site.reader("bar")
+        chip = site.top_up(till, 50_000)
+        till.is_online = bar.is_online = False
+        correct(till, 5000)
+        assert decline_reason(till.hold(chip)) is DeclineReason.CHECK_UNANSWERED
+        till.is_online = True
+        correct(till, 5000)
+        assert notices(till.hold(chip)) == [TapNotice.CHECK_NEEDED]
+        site.sync(till)
+        till.wait(1)
+        assert greens(till.hold(chip))
+        bar.replica.pull(till.replica)
+        assert bar.pay(chip, 5000)
+
+
+def test_credit_without_a_receipt_has_its_own_cap(world, bar):
+    chip = world.chip(100)
+    assert world.terms.caps.credit_minor == world.terms.caps.top_up_minor
+    world.terms = replace(world.terms, stated=ConfiguredLimits(credit_cap_minor=500))
+    bar.ring(Operation.REFUND, 501)
+    assert "limited to EUR 5.00" in told(bar.hold(chip))
+    bar.ring(Operation.REFUND, 500)
+    assert "credit without receipt of EUR 5.00" in told(greens(bar.hold(chip)))
+    order(bar, -600)
+    assert greens(bar.hold(chip)), "returned deposits have a receipt"
+    top_up(bar, 700, chip=chip)
