@@ -29,7 +29,7 @@ ROWS: Final = {
     "ledger": ("wristband state, limits and own log", "10"),
     "fsync": ("disk: two syncs", "the remainder"),
     "total": ("**whole tap,** without the screen", "90 / 200"),
-    "own": ("our share: without wristband and disk", "3.2 / 21"),
+    "own": ("software overhead: without wristband and disk", "3.2 / 21"),
 }
 
 
