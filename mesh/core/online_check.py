@@ -93,10 +93,10 @@ def decode_check_request(body: bytes) -> CheckRequest:
         case [bytes(card), bytes(record_hash), int(limit)] if limit is not True and limit is not False:
             pass
         case _:
-            raise BadCheck("a check request must be [card(8), record_hash(32), limit]")
+            raise BadCheck("a question is [card(8), record_hash(32), limit]")
     _validate_subject(card, record_hash)
     if limit not in Limit.__members__.values():
-        raise BadCheck(f"unknown limit {limit}")
+        raise BadCheck(f"limit {limit} is not known here")
     return CheckRequest(card, record_hash, Limit(limit))
 
 
@@ -143,4 +143,4 @@ def _validate(response: CheckResponse) -> None:
 
 def _validate_subject(card: bytes, record_hash: bytes) -> None:
     if (len(card), len(record_hash)) != (CARD_BYTES, RECORD_HASH_BYTES):
-        raise BadCheck("a check must have an 8-byte wristband id and a 32-byte record hash")
+        raise BadCheck("a check names a card by 8 bytes and a record by 32")

@@ -25,6 +25,8 @@ _REWORDINGS: Final = (
     (r"^its body is no (\w+): ", r"malformed \1 entry: "),
     (r"its lines come to (\S+) and its tenders to (\S+)$", r"the items total \1 but the payments \2, in minor units"),
     (r"what the venue bears is \[", "a reimbursement must be ["),
+    (r"a question is \[", "a check request must be ["),
+    (r"a check names a card by 8 bytes and a record by 32", "a check needs an 8-byte wristband id and a 32-byte hash"),
     (r" is \[", " must be ["),
     (r"have one number$", "have the same number"),
     (r"an order has nine fields", "an order must have nine fields"),

@@ -104,7 +104,7 @@ def test_office_reports_have_the_correct_totals_and_rewrite_no_entry(event, tmp_
         "typed amounts": ["1", "60.00", "", ""],
     }
     assert [sum(int(row[column].replace(".", "") or 0) for row in rows["report"]) for column in (-3, -1)] == [7640, 223]
-    net_receipts = {line.split(",")[0]: line.split()[-1] for line in text.splitlines() if ", Bar A" in line}
+    net_receipts = {line.split(",")[0].strip(): line.split()[-1] for line in text.splitlines() if ", Bar A" in line}
     assert net_receipts == {"Anna": "30.80", "Bert": "45.60"}
     assert signed_entries(event) == before
 

@@ -152,9 +152,9 @@ async def test_webhook_and_fiscal_requests_through_a_proxy(tmp_path, monkeypatch
 @pytest.mark.parametrize(
     ("url", "message"),
     [
-        ("http://{proxy}", r"the proxy http://127\S+ \(HTTPS_PROXY\) answers '407 .*user name and password"),
-        ("http://ana:hunter-3@{proxy}", r"the proxy .* answers '40[17] .*user name and password"),
-        ("http://ana:hunter-2@{proxy}", r"the proxy .* answers '50\d .*NO_PROXY"),
+        ("http://{proxy}", r"the proxy http://127\S+ \(HTTPS_PROXY\) returned '407 .*user name and password"),
+        ("http://ana:hunter-3@{proxy}", r"the proxy .* returned '40[17] .*user name and password"),
+        ("http://ana:hunter-2@{proxy}", r"the proxy .* returned '50\d .*NO_PROXY"),
         ("http://ana:hunter-2@{nobody}", r"the proxy .* is unavailable: Connection refused"),
     ],
 )

@@ -20,9 +20,9 @@ from mesh.views.night.report import NightReport, Severity
 READINGS_MAX: Final = 12
 _OFFICE_COMMAND: Final = re.compile(r"run at the office: (tapmesh .*)$")
 _OTHER_NIGHT: Final = re.compile(r"run on Gateway: tapmesh night --night (\d+) --dir /Gateway$")
-_VISIT: Final = re.compile(r"\b(power|phone|connect|start|started|synced)\b", re.IGNORECASE)
-_CLOSE: Final = re.compile(r"type 'close'|close it|Start and close")
-_UPLINK: Final = re.compile(r"\buplink\b")
+_VISIT: Final = re.compile(r"\b(power|courier|connect|start|started|synced)\b", re.IGNORECASE)
+_CLOSE: Final = re.compile(r"type 'close'|close it|close the night")
+_UPLINK: Final = re.compile(r"connection to the settlement service")
 
 
 class Operator:

@@ -229,7 +229,7 @@ def test_devices_with_headings_and_a_total():
         (prices, "product;price" + "/a;1" * 5000, "5000 rows; the limit is 500 products"),
         (staff, "name/Roth, Anna", "quote names that contain a comma"),
         (staff, "Anna,Cashier,4711/Ben,Cashier,4712", "missing column 'name'"),
-        (stock, "bar;product;number/Bar A;Beer;1.000", "is ambiguous"),
+        (stock, "bar;product;number/Bar A;Beer;1.000", "may be thousands or decimals"),
         (stock, "bar,product,number,remark/Bar A,Beer,1,000", "looks like one number"),
         (stock, "bar;product;number/Bar A;Beer;1/Beach;;/;Fries;2", "line 4: a device's name"),
         (devices, "name,roles/Bar A,/Bar B,reader", "line 2: no role"),

@@ -236,7 +236,7 @@ def test_order_notations(typed, expected):
 def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw():
     prices = selling(BEER, WHEAT, FRIES)
     for typed, expected in (
-        ("ee", "may be Beer, Wheat beer"),
+        ("ee", "matches Beer, Wheat beer"),
         ("wine", "not on the price list"),
         ("", "enter the items"),
     ):

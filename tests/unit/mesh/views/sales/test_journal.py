@@ -143,7 +143,7 @@ def test_drawer_amounts_can_exceed_the_limit_of_one_tap(bar):
     bar.count(AMOUNT_MINOR_MAX)
     closed, following = bar.days()
     assert (closed.difference_minor, following.expected_minor) == (-5, 10**12 + AMOUNT_MINOR_MAX - 5)
-    assert "after 0.00 0.00" in report(closed)
+    assert "Closing 0.00 0.00" in report(closed)
 
 
 def test_tap_without_a_receipt_is_reversed_by_the_shift_that_has_the_receipt(bar, band):

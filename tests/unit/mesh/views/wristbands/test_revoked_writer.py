@@ -156,7 +156,7 @@ async def test_after_a_revocation_mac_records_need_their_tap_entry(
     await checkout.revoke(2)
     refusal = checkout.sale(small)
     assert isinstance(refusal, TapRefusal) and refusal.reason is DeclineReason.UNVOUCHED
-    assert "may have been last written by gone" in refusal.staff
+    assert "may have been last used at gone" in refusal.staff
     checkout.device.views.fold(
         validate_batch(issued.log_id, issued.entries), parse_genesis(issued.entries[0], VENUE.root), None
     )
