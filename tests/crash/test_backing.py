@@ -125,5 +125,6 @@ def test_entries_reported_durable_survive_a_power_cut_at_any_operation(
     assert lost(vfs, tmp_path, fate) == 0
 
 
+@pytest.mark.full
 def test_sweep_finds_what_is_lost_on_a_disk_that_lies_about_its_syncs(vfs: DiskVfs, tmp_path: Path) -> None:
     assert lost(vfs, tmp_path, Fate.DROPPED, lies=True) > 0

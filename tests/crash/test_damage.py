@@ -266,6 +266,7 @@ def test_power_cut_in_the_very_first_start_is_no_loss(tmp_path: Path) -> None:
     assert (bar / "own.db.made").exists()
 
 
+@pytest.mark.full
 def test_quarantine_command_warns_about_the_files_contents(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     refused = run("mesh.commands.device:device", "set-aside", "--dir", bar.directory)

@@ -101,6 +101,7 @@ class Bar:
         return draft.to_intent(band.sealed)
 
 
+@pytest.mark.full
 @pytest.mark.proves("S1.17")
 @pytest.mark.proves("S3.5")
 def test_reader_whose_power_is_cut_anywhere_serves_nothing_that_is_not_on_its_disk(

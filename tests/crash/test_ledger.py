@@ -65,6 +65,7 @@ def test_disk_that_refuses_any_operation_loses_no_answered_batch(
     assert assert_no_violations(failures(ledger, error, lasts=lasts, reads=True))
 
 
+@pytest.mark.full
 def test_sweep_finds_the_losses_of_a_ledger_on_a_disk_that_lies_about_sync(ledger: Callable[[], LedgerLives]) -> None:
     tally = power_cuts(ledger, [Fate.DROPPED], liar=DiskDefect(sync=True), every=17)
     assert tally.broken.total() > tally.cuts // 2
@@ -100,6 +101,7 @@ def test_batch_that_is_known_only_from_a_failed_commit_is_durable_before_it_is_a
     ledger.close()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("error", list(Error))
 def test_disk_that_refuses_to_open_a_ledger_is_not_called_damage_and_lets_go_of_the_file(
     vfs: DiskVfs, tmp_path: Path, error: Error

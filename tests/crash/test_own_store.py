@@ -74,6 +74,7 @@ def test_sweep_finds_the_losses_on_a_disk_that_lies_about_sync(device: Device, f
     assert tally.broken.total() > tally.cuts // 2
 
 
+@pytest.mark.full
 def test_sweep_finds_the_losses_of_a_store_that_syncs_only_its_checkpoints(device: Device) -> None:
     assert power_cuts(lambda: device("PRAGMA synchronous=NORMAL"), [Fate.DROPPED], every=3).broken.total() > 5
 

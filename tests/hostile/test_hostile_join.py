@@ -36,6 +36,7 @@ async def _submit_secret(at: Endpoint, secret: bytes, source: str = LOOPBACK) ->
         await joining.aclose()
 
 
+@pytest.mark.full
 @pytest.mark.proves("M7")
 async def test_impostor_office_receives_nothing(tmp_path: Path) -> None:
     """The impostor's certificate has the office's venue id but another key."""
@@ -55,6 +56,7 @@ async def test_impostor_office_receives_nothing(tmp_path: Path) -> None:
         assert set(office.certificates()) == {"manager", "Bar A"}
 
 
+@pytest.mark.full
 @pytest.mark.proves("M7")
 async def test_office_of_another_venue_is_told_nothing(tmp_path: Path) -> None:
     here, there = await make_event(tmp_path / "here"), await make_event(tmp_path / "there")
@@ -88,6 +90,7 @@ async def test_who_listens_learns_no_code_and_can_replay_nothing(tmp_path: Path)
         assert office.certificates() == before
 
 
+@pytest.mark.full
 @pytest.mark.proves("M7")
 async def test_used_join_code_is_refused(tmp_path: Path) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
@@ -138,6 +141,7 @@ async def test_newer_code_makes_the_lost_one_void(tmp_path: Path) -> None:
     assert load_identity(tmp_path / "bar-a").certificate.name == "Bar A"
 
 
+@pytest.mark.full
 async def test_connections_that_say_nothing_do_not_keep_devices_out(tmp_path: Path) -> None:
     """Connection slots are limited per source address."""
     async with open_for_joining(await make_event(tmp_path / "event")) as office, trio.open_nursery() as nursery:

@@ -45,6 +45,7 @@ async def test_look_whether_the_port_answers_is_no_news(tmp_path: Path) -> None:
         assert not [remark for remark in at.remarks if "without sending data" in remark]
 
 
+@pytest.mark.full
 async def test_handshakes_that_stop_half_way_hold_nobody_up(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         waiting = [await at.tcp() for _ in range(20)]
@@ -299,6 +300,7 @@ async def test_log_written_with_a_certificate_of_another_venue_ends_the_link(tmp
         await at.expect_unharmed()
 
 
+@pytest.mark.full
 async def test_announcer_that_never_serves_does_not_keep_the_log_from_others(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         honest = _log(at.venue.device("honest", Role.READER), 3)
@@ -310,6 +312,7 @@ async def test_announcer_that_never_serves_does_not_keep_the_log_from_others(tmp
         await at.expect_unharmed()
 
 
+@pytest.mark.full
 async def test_storm_of_wants_ends_the_link(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         raw = await at.greeted(at.attacker())
@@ -337,6 +340,7 @@ async def test_device_that_forks_its_own_log_keeps_its_link_and_is_proven(tmp_pa
         assert at.network.refused == 0
 
 
+@pytest.mark.full
 async def test_attacks_one_after_the_other_leave_a_node_that_serves(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         for data, _ in _AFTER_HELLO.values():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import trio
 
 from mesh.core.entry import Position, entry_id
@@ -43,6 +44,7 @@ def heads(device: Device, log_id: bytes) -> list[Position]:
     return device.node.frontier.logs[log_id].heads()
 
 
+@pytest.mark.full
 async def test_branch_signed_with_ones_own_key_is_kept_on_disk_and_passed_on(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         rival = await stolen(at, seq=2, entries=4)

@@ -27,6 +27,7 @@ def derived():
     return derive()
 
 
+@pytest.mark.full
 def test_views_are_those_of_the_current_format(derived):
     (number, recorded), current = read_newest_format(), digest_parts(derived)
     changed = sorted(name for name in recorded | current if recorded.get(name) != current.get(name))

@@ -94,6 +94,7 @@ def test_archive_verifies(event):
     assert_risks(event, checked["report"]["cases"])
 
 
+@pytest.mark.full
 def test_archive_and_ledger_give_the_gateways_reports(event):
     gateway, archive = event.directory / "gateway", event.directory / "night-1.zip"
     for command in (("report",), ("settlement", "takings")):

@@ -141,6 +141,7 @@ def lines_of(database: apsw.Connection) -> list[tuple[Any, ...]]:
         return lines + (database.execute("SELECT * FROM sums ORDER BY card").fetchall() if has_sums else [])
 
 
+@pytest.mark.full
 def test_rebuild_is_atomic_under_power_cuts(path: Path, new: SqliteLedger) -> None:
     image = {str(path): OLD.read_bytes()}
     with simulated_disk() as vfs:

@@ -97,6 +97,7 @@ def test_honest_logs_become_equal_at_every_node(seed: int) -> None:
     assert_converged(world)
 
 
+@pytest.mark.full
 @pytest.mark.long
 @pytest.mark.proves("B2")
 @given(SEEDS)
@@ -139,6 +140,7 @@ def grow_branches(world: World) -> list[LogWriter]:
     return branches
 
 
+@pytest.mark.full
 @pytest.mark.proves("B2")
 @given(SEEDS)
 def test_key_that_was_copied_and_signs_on_at_two_places_is_proven_everywhere_and_stops_nobody(seed: int) -> None:
@@ -158,6 +160,7 @@ def test_key_that_was_copied_and_signs_on_at_two_places_is_proven_everywhere_and
     assert_converged(world)
 
 
+@pytest.mark.full
 @pytest.mark.proves("M4")
 @given(SEEDS)
 def test_clone_is_blocked_at_every_node_that_has_both_taps(seed: int) -> None:
@@ -202,6 +205,7 @@ def test_nodes_that_hold_the_same_exchange_nothing_but_hellos_and_digests(seed: 
         assert Announce not in end.sent
 
 
+@pytest.mark.full
 @pytest.mark.proves("B2")
 @given(SEEDS)
 def test_fork_right_above_a_bad_signature_travels_on_and_nobody_who_relays_it_is_blamed(seed: int) -> None:

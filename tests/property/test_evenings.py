@@ -56,6 +56,7 @@ def check_evening(ledgers, seed, directory, steps):
     return evening.seen
 
 
+@pytest.mark.full
 @pytest.mark.proves("S3.12")
 @pytest.mark.parametrize("seed", [0, 1], ids=["with cash rounding", "without"])
 def test_cash_receipts_and_reports_agree(ledgers, tmp_path, seed):

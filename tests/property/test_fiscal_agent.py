@@ -74,6 +74,7 @@ def test_every_sale_is_declared_once_for_a_thousand_seeds(seeds: range, tmp_path
     test_every_sale_is_declared_once_and_in_order(seeds, tmp_path)
 
 
+@pytest.mark.full
 async def test_lost_response_is_looked_up_after_its_key_expires(tmp_path: Path, mock_clock: MockClock) -> None:
     """Keys are known for a day, and a repeat after that would be another sale."""
     mock_clock.autojump_threshold = 0
@@ -96,6 +97,7 @@ async def test_lost_response_is_looked_up_after_its_key_expires(tmp_path: Path, 
         assert api.transactions == register.sold and not api.journal["open_intentions"]
 
 
+@pytest.mark.full
 async def test_sales_delayed_by_23_hours_are_declared(tmp_path: Path, mock_clock: MockClock) -> None:
     mock_clock.autojump_threshold = 0
     api, register = Api(random.Random(2)), Register(random.Random(2))

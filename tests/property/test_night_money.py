@@ -209,6 +209,7 @@ class EveningWithAborts(LedgerEvening):
         self.aborted.append((bar, bar.head_seq, before - band.balance))
 
 
+@pytest.mark.full
 def test_missing_amounts_never_exceed_the_missing_entries():
     bounds = []
     for seed in range(3 * len(SEEDS)):

@@ -60,6 +60,7 @@ def test_no_device_becomes_the_middle_of_a_star_though_all_hear_of_it_first() ->
     assert first.most <= MOST
 
 
+@pytest.mark.full
 @given(SEEDS, st.integers(2, 40))
 @settings(max_examples=25, deadline=None)
 def test_devices_of_any_number_become_one_graph_and_a_few_are_all_linked(seed: int, count: int) -> None:
@@ -212,6 +213,7 @@ class RandomDriver:
                 assert link in self.links
 
 
+@pytest.mark.full
 @given(SEEDS, st.booleans())
 @settings(max_examples=60, deadline=None)
 def test_whatever_happens_dials_stay_few_nobody_is_dialled_twice_and_time_goes_on(seed: int, bridges: bool) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -88,6 +89,7 @@ def comparable_amounts(books: LocalLedger) -> set[tuple[object, ...]]:
     return {posted[:8] for posted in posted_amounts(books) if posted.operation != LOSS or posted.debit_minor}
 
 
+@pytest.mark.full
 @settings(max_examples=settings().max_examples // 2)
 @given(nights(), st.integers(0, 2**32))
 def test_highest_revisions_match_the_ledger_despite_failed_senders(night: Night, seed: int) -> None:

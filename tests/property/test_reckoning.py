@@ -46,6 +46,7 @@ def build_ledger_report(ledgers, arrived):
 # -- Comparison -----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 @pytest.mark.proves("C5")
 @settings(max_examples=settings().max_examples // 2)
 @given(nights(), st.integers(0, 2**32))

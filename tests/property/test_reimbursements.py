@@ -143,6 +143,7 @@ def test_what_turns_up_after_a_reissue_follows_and_holds_nobody() -> None:
         assert (balance(view, lost), balance(view, new), is_blocked(view, new)) == (0, 6000, False)
 
 
+@pytest.mark.full
 @settings(max_examples=40)
 @given(st.data())
 def test_nodes_agree_on_arbitrary_reimbursements(data: st.DataObject) -> None:

@@ -90,6 +90,7 @@ def forks_proven(process: SimProcess) -> set[bytes]:
     return proven
 
 
+@pytest.mark.full
 @pytest.mark.proves("B2")
 def test_every_device_proves_the_equivocators_fork_and_keeps_both_branches(seed: int) -> None:
     world = simulate_with(Adversary.EQUIVOCATOR, seed)

@@ -22,6 +22,7 @@ from tests.support.simulator import SHORT
 SEED: Final = 3
 
 
+@pytest.mark.full
 def test_run_leaves_nothing_behind_that_changes_the_next() -> None:
     scenario = parse_scenario(SHORT)
     first = play(scenario, 1)

@@ -99,6 +99,7 @@ def test_shrinking_removes_irrelevant_actions():
 # -- The check fires ---------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 def test_missing_acknowledgement_is_reported(monkeypatch):
     monkeypatch.setattr(AcknowledgementsView, "fold_succession", lambda view, body: None)
     outcome = play_small(restore_ledger=1)

@@ -30,6 +30,7 @@ def assert_no_violation(seed):
     assert not outcome.violations, f"\n{outcome}"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", MUTANT_SEEDS)
 def test_seeds_that_detect_the_mutants(seed):
     assert_no_violation(seed)
@@ -46,6 +47,7 @@ def test_a_seed_tells_the_same_story_every_time():
     assert run_history(draw_history(4)) == run_history(draw_history(4))
 
 
+@pytest.mark.full
 def test_a_loss_above_the_printed_exposure_is_reported_and_shrunk(monkeypatch):
     history = History(1, TWO_TILLS, (*DOUBLE_SPEND, Step("restart")), remedy=None)
     assert not run_history(history).violations

@@ -41,6 +41,7 @@ def test_a_seed_tells_the_same_story_every_time():
     assert run_history(draw_history(4)) == run_history(draw_history(4))
 
 
+@pytest.mark.full
 def test_a_stop_that_closes_is_reported_and_shrunk(monkeypatch):
     essential = (Step("close", 0), Step("start", 1), Step("stop", 1))
     history = two_bars(Step("set_clock"), *essential)

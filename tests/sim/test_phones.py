@@ -30,6 +30,7 @@ zones = [
 """At 20 kbit/s a chunk takes seconds, so most stays end during a transfer."""
 
 
+@pytest.mark.full
 def test_interrupted_transfers_and_cleared_storage_lose_no_payment() -> None:
     outcome = play(parse_scenario(INTERRUPTED), 1)
     assert outcome.violations == ()
@@ -37,6 +38,7 @@ def test_interrupted_transfers_and_cleared_storage_lose_no_payment() -> None:
     assert all(outcome.fired[what] > 5 for what in ("phone_left", "phone_killed", "phone_emptied"))
 
 
+@pytest.mark.full
 def test_sales_settle_although_phones_hold_only_a_part_of_the_history() -> None:
     scenario = parse_scenario(INTERRUPTED)
     phones = replace(scenario.phones, rate_kbit_s=2000.0, load_bytes=40_000)

@@ -66,6 +66,7 @@ def outcome() -> SimulationResult:
     return play(parse_scenario(QUICK), 4)
 
 
+@pytest.mark.full
 def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult) -> None:
     done = run(quick)
     assert (done.exit_code, done.stderr) == (0, "")
@@ -74,6 +75,7 @@ def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult
     assert outcome.trace_hash in done.stdout
 
 
+@pytest.mark.full
 def test_seed_option_overrides_the_file(quick: str, outcome: SimulationResult) -> None:
     assert figures(quick)["runs"][0]["trace_hash"] == outcome.trace_hash
     assert figures(quick, "--seed", "4")["runs"][0]["trace_hash"] == outcome.trace_hash

@@ -115,12 +115,14 @@ async def lose_acknowledged_entries(site):
     return lost
 
 
+@pytest.mark.full
 async def test_batch_proves_that_a_restore_lost_entries(site):
     lost = await lose_acknowledged_entries(site)
     await site.run()
     assert not site.bar.views.receipts.covers(lost.log_id, 0)
 
 
+@pytest.mark.full
 async def test_service_that_cannot_read_the_proof_is_reported(site, monkeypatch):
     await lose_acknowledged_entries(site)
     monkeypatch.setattr(SuccessionHandler, "_proves_loss", lambda handler, data: False)

@@ -32,6 +32,7 @@ def documented_sql():
     return queries.split(";")[:-1], definition
 
 
+@pytest.mark.full
 def test_receiver_gets_earlier_sales_once_the_option_is_added_despite_a_kill(register, tmp_path):
     register.sell_beers(35)
     with shop(tmp_path, secret_of(register.directory)) as backend:

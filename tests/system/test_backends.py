@@ -39,6 +39,7 @@ def until_has(program: Program, backend: Shop, accounts: Counter[str]) -> None:
         assert program.until("told")["upstream"] == backend.address
 
 
+@pytest.mark.full
 @pytest.mark.proves("C7")
 def test_example_receiver_stores_each_tap_once_despite_kills_and_resends(seller: Bar, tmp_path: Path) -> None:
     seller.sell(bands=20, sales=10)
@@ -129,6 +130,7 @@ def test_two_devices_deliver_to_one_backend_and_one_fails(tmp_path: Path) -> Non
                 until_has(second, backend, dies.expected + stays.expected)
 
 
+@pytest.mark.full
 def test_unwritable_local_ledger_is_not_fatal_and_a_damaged_one_is_recreated(seller: Bar, tmp_path: Path) -> None:
     seller.sell(bands=1, sales=2)
     books = seller.directory / LOCAL_LEDGER_FILE

@@ -56,6 +56,7 @@ async def test_terminal_that_takes_the_money_and_hangs_up_is_asked_once(terminal
     assert terminal.taken() == [650]
 
 
+@pytest.mark.full
 async def test_next_payment_does_not_wait_for_a_final_response_that_never_comes(terminal: Terminal) -> None:
     send, results = trio.open_memory_channel[Command](0)
     worker = CardTerminalWorker(terminal.address, lambda: EUR, send)

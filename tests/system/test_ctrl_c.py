@@ -14,6 +14,7 @@ from mesh.commands.running import run_interruptible
 from tests.support.processes.programs import PATIENCE_S
 
 
+@pytest.mark.full
 def test_interrupted_demo_prints_only_aborted() -> None:
     # A shell's background jobs inherit an ignored SIGINT.
     heed = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler); "

@@ -28,6 +28,7 @@ def browser(tmp_path, require_program, monkeypatch):
         yield started
 
 
+@pytest.mark.full
 def test_problems_and_remedies_fit_the_first_screen_at_six_readers_and_at_200(browser, tmp_path):
     reports = [complete_night()]
     with serving(tmp_path, lambda: reports[-1]) as endpoint:
@@ -127,6 +128,7 @@ def test_the_command_follows_a_device_that_starts_and_closes(browser, device):
         assert (dashboard.wait(), dashboard.stderr.read()) == (0, "")
 
 
+@pytest.mark.full
 def test_a_log_does_not_get_the_token_and_bad_arguments_are_explained(device, tmp_path):
     with Program(COMMAND, "--dir", device, "--listen", "127.0.0.1:0") as dashboard:
         line = dashboard._lines.get(timeout=PATIENCE_S)

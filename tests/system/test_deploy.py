@@ -24,6 +24,7 @@ def request_without_certificate(cluster, port, method, path):
         connection.close()
 
 
+@pytest.mark.full
 def test_patroni_and_etcd_elect_a_primary_that_waits_for_a_replica(require_program):
     with PatroniCluster(require_program) as cluster:
         cluster.create_nodes(3)

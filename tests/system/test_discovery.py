@@ -62,6 +62,7 @@ async def test_two_devices_of_a_venue_find_each_other_without_configuration_and_
             assert await _first(seen_by_a, PeerLost) == PeerLost(instance_name(BAR_B.node))
 
 
+@pytest.mark.full
 async def test_device_does_not_find_itself_or_another_venue() -> None:
     """The stranger announces before B does, so whoever hears B would have heard the stranger."""
     with trio.fail_after(DEADLINE_S):

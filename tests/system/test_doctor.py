@@ -159,6 +159,7 @@ def test_each_fault_is_reported_with_its_remedy(
     assert message in f"{checks[check]['found']} {checks[check]['todo']}"
 
 
+@pytest.mark.full
 def test_damaged_store_exits_with_the_storage_error_code(bar: Path) -> None:
     (bar / "replica.db").write_bytes(b"this is no database" * 1000)
     code, checks, ready = _doctor(bar, "--no-network", *_emulated())
@@ -180,6 +181,7 @@ def test_device_whose_own_sales_are_gone_must_not_sell(bar: Path) -> None:
     assert "own.db is missing" in checks["own.db"]["found"]
 
 
+@pytest.mark.full
 def test_reader_without_its_nfc_device_is_not_ready(bar: Path) -> None:
     code, checks, _ = _doctor(bar, "--no-network", "--device", "tty:nothing:pn532")
     assert code == 2
@@ -210,6 +212,7 @@ def test_device_without_peers_is_ready_with_a_remark(bar: Path) -> None:
     assert "client isolation" in checks["peers"]["todo"]
 
 
+@pytest.mark.full
 def test_interface_that_is_not_there_is_named(bar: Path) -> None:
     (bar / "device.toml").write_text('zone = "north"\ninterface = "203.0.113.77"\n', encoding="utf-8")
     code, checks, _ = _doctor(bar, *_emulated())

@@ -77,6 +77,7 @@ def test_temporary_refusals_are_retried_without_a_restart(shared: World) -> None
     shared.is_whole()
 
 
+@pytest.mark.full
 def test_rejected_sale_is_reported_and_later_sales_continue(world: World) -> None:
     world.set_up()
     world.trial.request("reject-containing Fish", "does")
@@ -97,6 +98,7 @@ def test_rejected_sale_is_reported_and_later_sales_continue(world: World) -> Non
     assert (status["declared"], status["rejected"], world.journal()["sales"]) == (2, [], 2)
 
 
+@pytest.mark.full
 def test_register_without_a_system_is_reported_when_it_begins_to_sell(world: World) -> None:
     world.set_up()
     world.bar = LogWriter(world.venue.device("Bar B", Role.READER))
@@ -107,6 +109,7 @@ def test_register_without_a_system_is_reported_when_it_begins_to_sell(world: Wor
         assert "Bar B has no system" in agent.until("note")["text"]
 
 
+@pytest.mark.full
 def test_agent_resumes_after_a_kill_at_any_step(shared: World) -> None:
     shared.sells(4, 2)
     for _ in range(12):
@@ -153,6 +156,7 @@ def replace_machine(world: World, files: Sequence[str] = (DATABASE_FILE, FISCAL_
     world.set_up()
 
 
+@pytest.mark.full
 def test_takeover_requires_the_operators_confirmation(world: World) -> None:
     world.set_up()
     world.sells(3, 5)

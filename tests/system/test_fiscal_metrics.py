@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.fiscal.processes import world
 from tests.support.fiscal.simulation import FISH
 from tests.support.network.metrics import fetch, until_metric
@@ -11,6 +13,7 @@ from tests.support.processes.programs import Program
 __all__ = ["world"]
 
 
+@pytest.mark.full
 def test_waiting_sales_are_counted_during_an_outage_and_still_sent_afterwards(world, lint_metrics):
     world.set_up()
     # The first address belongs to the settlement service, and is invalid so that using it would fail.

@@ -107,6 +107,7 @@ def site(tmp_path, stack, database_address):
     return Site(tmp_path, stack, database_address)
 
 
+@pytest.mark.full
 @pytest.mark.proves("C15")
 def test_standby_agent_takes_over_and_the_stale_one_comes_back(site):
     first = site.start_agent()

@@ -87,6 +87,7 @@ def trial(shared: Trial) -> Trial:
     return shared
 
 
+@pytest.mark.full
 def test_answers_carry_a_trace_and_refusals_name_the_rule(trial: Trial) -> None:
     status, content, response = trial.sale()
     assert (status, content["state"], content["mode"]) == (200, "ACCEPTED", "PROCESSING")
@@ -223,6 +224,7 @@ def test_invalid_commands_are_reported(trial: Trial) -> None:
         assert run(TRIAL, *options).returncode == 2
 
 
+@pytest.mark.full
 def test_journal_file_has_what_was_sent_and_no_token(tmp_path: Path) -> None:
     file = tmp_path / "journal"
     with Trial("--journal", file, "--does", "means-no") as trial:

@@ -231,6 +231,7 @@ async def test_join_can_be_retried_after_a_disconnect_at_any_byte(tmp_path: Path
     assert known == {*names, "whole", "manager"}
 
 
+@pytest.mark.full
 async def test_office_interrupted_between_certificate_and_answer_answers_the_same_device(tmp_path: Path) -> None:
     """The manager's device being in use stops the office exactly there: signed, registered, not answered."""
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
@@ -297,6 +298,7 @@ async def test_settings_that_somebody_wrote_are_kept(tmp_path: Path) -> None:
     assert (tmp_path / "bar-a" / "device.toml").read_text(encoding="utf-8") == 'zone = "south"\n'
 
 
+@pytest.mark.full
 async def test_code_typed_into_the_wrong_device_is_still_good(tmp_path: Path) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         of_a, of_b = office.invite("Bar A", "Bar B")

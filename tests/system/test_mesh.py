@@ -155,6 +155,7 @@ def test_ambiguous_zone_requires_the_option(tmp_path: Path) -> None:
     assert "Pass --zone NAME" in done.stderr
 
 
+@pytest.mark.full
 def test_program_ends_with_its_input_only_when_asked_to(tmp_path: Path) -> None:
     venue = own_venue()
     bar_a, bar_b = Enrolled(venue, tmp_path, "bar A", Role.READER), Enrolled(venue, tmp_path, "bar B", Role.READER)

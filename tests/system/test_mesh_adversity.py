@@ -26,6 +26,7 @@ from tests.support.processes.programs import Program, run, unwrap
 YEAR_S = 365.2425 * 24 * 3600
 
 
+@pytest.mark.full
 def test_node_without_any_network_interface_runs_and_says_so(
     tmp_path: Path, require_program: Callable[[str], str], require_system: Callable[[bool, str], None]
 ) -> None:

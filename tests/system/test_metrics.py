@@ -35,6 +35,7 @@ def start_gateway(bar, upstream):
     return Program(GATEWAY, "run", "--dir", bar.directory, *LOCAL_OPTIONS, METRICS, "--upstream", upstream)
 
 
+@pytest.mark.full
 def test_node_reports_peers_unreplicated_entries_and_double_spends(tmp_path, lint_metrics):
     venue = own_venue()
     name = 'Bar "A" \\ 東京'
@@ -76,6 +77,7 @@ def test_port_is_a_setting_and_a_taken_one_is_named(tmp_path):
     assert f"cannot serve metrics on {address} (Address already in use); nothing was started" in refused.stderr
 
 
+@pytest.mark.full
 @pytest.mark.proves("C13")
 def test_gateway_backlog_keeps_its_age_across_a_restart_and_clears_when_the_service_returns(tmp_path, lint_metrics):
     venue = own_venue()
@@ -124,6 +126,7 @@ class RejectsVoids(BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.full
 def test_dead_letters_are_counted_apart_from_the_backlog_and_labels_have_no_token(tmp_path, lint_metrics):
     bar = Bar(own_venue(), tmp_path)
     bar.open_event()
@@ -139,6 +142,7 @@ def test_dead_letters_are_counted_apart_from_the_backlog_and_labels_have_no_toke
     lint_metrics(scrape)
 
 
+@pytest.mark.full
 @pytest.mark.proves("C13")
 def test_offline_reader_is_ready_and_times_its_taps_until_it_is_revoked(tmp_path, stack, lint_metrics):
     office = create_office(tmp_path / "office")

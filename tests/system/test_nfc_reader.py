@@ -26,6 +26,7 @@ TELLING_IMPORTS = "tests.support.processes.import_tracer:reader"
 STAGES = ["sense", "read", "verify", "risk", "seal", "intent", "write", "read_back", "commit"]
 
 
+@pytest.mark.full
 @pytest.mark.proves("S1.1", "S2.2", "S2.10")
 def test_a_top_up_and_a_sale_go_green_without_any_network(bar: Reader, band: Path) -> None:
     reader = bar.start()
@@ -71,6 +72,7 @@ def test_stopped_reader_has_recorded_its_tap_latency(bar: Reader, band: Path) ->
     assert nobody.returncode == 2 and summary["name"] in unwrap(nobody.stderr)
 
 
+@pytest.mark.full
 @pytest.mark.proves("S2.6", "S2.7")
 def test_warm_up_records_no_transactions(bar: Reader) -> None:
     antenna = ("--device", f"udp:127.0.0.1:{bar.nfc_port}")
@@ -170,6 +172,7 @@ def test_a_rolled_back_wristband_is_declined_naming_where_it_was_spent(bar: Read
     assert red["reason"] == "older_state" and "EUR 6.50 at Bar " in red["detail"] and len(red["taps"]) == 1
 
 
+@pytest.mark.full
 def test_status_reports_entries_and_links(bar: Reader, band: Path) -> None:
     reader = bar.start()
     before = reader.request("status", "status")

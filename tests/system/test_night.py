@@ -92,6 +92,7 @@ def test_manager_closes_the_night_of_a_reader_that_can_only_stop(tmp_path, stack
     eventually(lambda: night(new.directory)["is_complete"])
 
 
+@pytest.mark.full
 def test_bad_requests_name_their_cause(tmp_path):
     office = create_office(tmp_path / "event")
     gate = enrol(office, "Gate", "gateway")

@@ -124,6 +124,7 @@ def assert_all_serve(listeners: Listeners) -> None:
         assert isinstance(joining, ssl.SSLSocket) and joining.getpeercert(binary_form=True)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("request_line", "status", "allow"),
     [

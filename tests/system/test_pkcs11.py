@@ -127,6 +127,7 @@ def test_reader_sells_with_a_key_that_is_in_a_token_alone(bar: TokenReader) -> N
         verify_signature(entry, certificate.log_key)
 
 
+@pytest.mark.full
 def test_key_uri_is_private_and_contains_no_pin(bar: TokenReader) -> None:
     path = bar.directory / "log.pkcs11"
     uri = parse_token_uri(path.read_text(encoding="utf-8").strip())
@@ -156,6 +157,7 @@ for attempt in (lambda: key[Attribute.VALUE], lambda: key.copy({Attribute.EXTRAC
 """
 
 
+@pytest.mark.full
 @pytest.mark.proves("S1.3")
 def test_key_is_generated_in_the_token_and_not_extractable(bar: TokenReader) -> None:
     read = bar.python(READ_KEY)
@@ -181,6 +183,7 @@ print("200 good")
 """
 
 
+@pytest.mark.full
 def test_threads_and_several_signers_of_one_process_share_the_token(bar: TokenReader) -> None:
     signed = bar.python(SIGN_AT_ONCE)
     assert signed.stdout == "200 good\n", signed.stderr
@@ -235,6 +238,7 @@ def test_device_without_its_token_does_not_start(bar: TokenReader) -> None:
     assert refused.returncode == 2 and "Nothing was signed" in unwrap(refused.stderr)
 
 
+@pytest.mark.full
 def test_wrong_pin_is_reported_without_being_printed(bar: TokenReader) -> None:
     bar.hsm.set_pin("555555")
     refused = bar.show()

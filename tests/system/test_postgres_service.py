@@ -153,6 +153,7 @@ def test_promotion_of_a_lagging_replica_is_repaired_unattended(event, require_pr
         assert ledger_report(home)["sales_minor"] == before + 600 + 440
 
 
+@pytest.mark.full
 def test_standby_takes_over_the_shop_and_the_stock(tmp_path, database_address):
     event, home = stock.Event(tmp_path), tmp_path / "settlement"
     event.deliver()
@@ -240,6 +241,7 @@ def test_doctor_checks_that_commits_are_durable(home, require_program):
     assert "is not available" in results[-1][1]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("address", "message"),
     [

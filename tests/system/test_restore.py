@@ -24,6 +24,7 @@ async def site(tmp_path, request):
         yield Site(venue, tmp_path, bar, batches=request.param)
 
 
+@pytest.mark.full
 async def test_backups_are_restored_in_any_order(site):
     epochs = [await site.run()]
     friday = site.backup()
@@ -100,6 +101,7 @@ async def test_replaced_service_is_named_until_the_venue_revokes_it(site):
         assert not site.epochs.warning()
 
 
+@pytest.mark.full
 async def test_two_services_with_one_identity_are_reported_and_stop_superseding_each_other(site):
     twin = site.service.write_directory(site.directory / "twin")
     async with AsyncExitStack() as stack:

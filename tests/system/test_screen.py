@@ -333,6 +333,7 @@ def test_screen_is_the_same_with_and_without_peers(device: Path, field: NfcField
     assert without == with_peer
 
 
+@pytest.mark.full
 def test_page_speaks_the_venues_language_and_standard_output_english(
     device: Path, field: NfcField, tmp_path: Path
 ) -> None:

@@ -71,6 +71,7 @@ def test_upstreams_are_a_text_or_a_list(tmp_path: Path) -> None:
         assert read_settings(tmp_path).by_parameter() == {"upstreams": meant}
 
 
+@pytest.mark.full
 def test_device_can_be_named_by_the_environment(device: Path) -> None:
     done = _tapmesh("device", "show", TAPMESH_DIR=str(device))
     assert done.returncode == 0, done.stderr

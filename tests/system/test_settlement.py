@@ -157,6 +157,7 @@ async def test_concurrent_duplicate_uploads_are_posted_once(world: World) -> Non
     assert (ledger["entries"], ledger["sales_minor"], len(ledger["conflicts"])) == (315, 30650, 1)
 
 
+@pytest.mark.full
 @pytest.mark.proves("S1.16")
 async def test_resend_after_a_kill_during_upload_posts_once(
     world: World,
@@ -406,6 +407,7 @@ def wait_until_all_is_upstream(gateway: Program, *, entries: int) -> None:
         gateway.type("status")
 
 
+@pytest.mark.full
 @pytest.mark.proves("M6")
 @pytest.mark.proves("B4")
 def test_two_gateways_forward_publish_acknowledgements_and_resend_idempotently(world: World) -> None:

@@ -34,6 +34,7 @@ def ledger(bar, tmp_path):
     return Enrolled(bar.venue, tmp_path, "Ledger", Role.SETTLEMENT).directory
 
 
+@pytest.mark.full
 def test_service_reports_its_ledger_and_its_gateways(bar, ledger, lint_metrics):
     with start_settlement(ledger, METRICS) as service:
         with start_gateway(bar.directory, port_of(service), NO_HEARTBEATS):

@@ -45,6 +45,7 @@ def until_replicated(device: Enrolled) -> dict[str, Any]:
             return document
 
 
+@pytest.mark.full
 @pytest.mark.proves("B4")
 def test_status_reports_unreplicated_taps_of_running_and_stopped_devices(tmp_path: Path) -> None:
     venue = own_venue()

@@ -336,6 +336,7 @@ def test_node_network_and_stores_import_no_payment_code():
     assert all(any(covers(root, module) for module in SOURCES) for root in REPLICATION)
 
 
+@pytest.mark.full
 def test_payment_code_is_found_behind_other_modules():
     assert "mesh.core.currency" in reachable_from(("mesh.shell.office.manager",))
 

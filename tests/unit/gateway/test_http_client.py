@@ -71,6 +71,7 @@ def clock(mock_clock):
     return mock_clock
 
 
+@pytest.mark.full
 async def test_slow_upload_continues_while_data_flows(clock):
     async def serve(stream):
         received = 0

@@ -29,6 +29,7 @@ def public_names(path):
         yield from (name for name in names if not name.startswith("_"))
 
 
+@pytest.mark.full
 def test_every_name_that_68aeeda_offered_still_resolves(tmp_path):
     tree = unpack("68aeeda", tmp_path)
     offered = [

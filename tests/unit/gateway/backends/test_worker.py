@@ -159,6 +159,7 @@ async def test_rejected_tap_is_reported_and_retried_while_others_continue(tmp_pa
         assert rig.delivered() == SALES
 
 
+@pytest.mark.full
 async def test_no_tap_is_lost_when_the_backend_rejects_everything(tmp_path):
     async with open_rig(tmp_path, Shop([404] * 1000)) as rig:
         pauses = [await rig.worker.run_round() for _ in range(40)]

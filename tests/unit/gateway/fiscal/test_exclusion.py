@@ -28,6 +28,7 @@ def turn(tmp_path, database_address):
     return hold
 
 
+@pytest.mark.full
 async def test_only_the_outbox_that_finished_the_previous_turn_is_trusted(turn, tmp_path):
     async def is_trusted(machine):
         async with turn(machine) as outbox:

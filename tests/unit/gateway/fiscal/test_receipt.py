@@ -90,6 +90,7 @@ REFERENCES = st.binary() | st.from_regex(rb"[*0-9]{0,21}( A1)?", fullmatch=True)
 TENDERS = st.builds(Tender, st.sampled_from(PaymentMethod), AMOUNTS, REFERENCES)
 
 
+@pytest.mark.full
 @given(st.lists(LINES, min_size=1), st.lists(TENDERS, max_size=SALE_TENDERS_MAX), st.sampled_from(WristbandPayment))
 def test_every_sale_that_a_log_can_hold_satisfies_the_schema(lines, tenders, wristband):
     body = {**receipt(*lines), "payments": build_payments(tenders, wristband)}

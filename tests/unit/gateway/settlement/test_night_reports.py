@@ -61,6 +61,7 @@ def waiting_for(event, *, without=()):
     return awaited
 
 
+@pytest.mark.full
 def test_reports_are_provisional_until_the_night_is_complete_and_after_a_later_sale(event):
     event.close(event.till, event.bar)
     event.acknowledge()
@@ -226,6 +227,7 @@ def test_checkpoint_is_rebuilt_after_a_restore_or_damage(event, folded, monkeypa
     assert [count == 0 for count in folded] == [False, True] * 3, "each query refreshed it first"
 
 
+@pytest.mark.full
 async def test_service_refreshes_the_checkpoint_in_a_child_process(event, folded):
     reports, counts = [], iter((checkpoint.SERVICE_LAG_ENTRIES,))
 

@@ -111,6 +111,7 @@ def test_archive_has_every_entry_but_those_with_secrets(event):
     assert event.verify("out.zip")["withheld"] == 3
 
 
+@pytest.mark.full
 def test_any_change_of_the_file_is_detected(event, archive):
     data, changed, rng = archive.read_bytes(), event.directory / "changed.zip", random.Random(0)
     flipped = [(at, 1 << rng.randrange(8)) for at in (*range(0, len(data), 41), len(data) - 1)]

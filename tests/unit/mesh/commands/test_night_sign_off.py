@@ -160,6 +160,7 @@ def test_tonight_is_the_first_night_that_waits_even_for_a_closed_bar(office):
     assert office.report(1).is_complete
 
 
+@pytest.mark.full
 def test_refusals_sign_nothing(office):
     office.bars("Bar A")
     for words, cause in (

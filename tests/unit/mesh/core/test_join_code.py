@@ -95,6 +95,7 @@ def test_invalid_code_messages(typed, expected):
     assert expected in str(refused.value)
 
 
+@pytest.mark.full
 def test_pin_is_the_scrypt_that_the_specification_names():
     expected = hashlib.scrypt(
         b"certificate", salt=b"tapmesh/join/pin/1", n=2**15, r=8, p=1, maxmem=64 * 1024 * 1024, dklen=8
@@ -208,6 +209,7 @@ def test_any_two_swapped_characters_are_noticed(code, one, other):
             join_code.parse_code(typed)
 
 
+@pytest.mark.full
 @given(st.text(alphabet=string.printable, max_size=60))
 def test_arbitrary_text_parses_or_raises_bad_code(text):
     try:

@@ -53,6 +53,7 @@ def ledger(tmp_path):
         yield opened
 
 
+@pytest.mark.full
 def test_ledger_reports_a_crash_loop_and_books_the_next_sale(ledger):
     assert offer(ledger, *flood(limits.QUOTA_MONEY_LOGS_MAX + 2, 1))[-1].code is BatchStatus.REFUSED
     for number, device in enumerate((BAR, FAULTY)):

@@ -16,6 +16,7 @@ from tests.support.couriers.site import Office, Phone
 from tests.support.factory import LogWriter, Venue
 
 
+@pytest.mark.full
 def test_capacity_is_shared_fairly_and_revoked_authors_come_last():
     venue = Venue()
     flooder, busy, quiet = (venue.device(name, Role.READER) for name in ("flooder", "busy", "quiet"))

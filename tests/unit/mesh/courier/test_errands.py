@@ -39,6 +39,7 @@ async def stops(phone, place):
     ]
 
 
+@pytest.mark.full
 async def test_phone_is_sent_to_a_zone_until_its_confirmation_comes_back(office):
     async with office.running("near", "main", confirms=True) as near, office.running("far", confirms=True) as far:
         phone, other, log = Phone(), Phone(), till_log(office)
@@ -55,6 +56,7 @@ async def test_phone_is_sent_to_a_zone_until_its_confirmation_comes_back(office)
         assert await stops(phone, near) == []
 
 
+@pytest.mark.full
 async def test_single_bar_of_an_informed_zone_is_a_stop_only_for_a_phone_that_has_been_there(office):
     async with office.running("near", "main") as near, office.running("far", "main") as far:
         regular, stranger, log = Phone(), Phone(), till_log(office)
@@ -66,6 +68,7 @@ async def test_single_bar_of_an_informed_zone_is_a_stop_only_for_a_phone_that_ha
         assert {"bar": "far", "zone": None} in (await stranger.exchange(near))["unconfirmed"]
 
 
+@pytest.mark.full
 async def test_settled_reissue_deep_in_a_log_travels_first_while_a_zone_lacks_it(office):
     async with office.running("near", "main") as near, office.running("far") as far:
         site, log, lost = Site(office, (near, far, far)), till_log(office), Wristband(Venue(), 1)
@@ -82,6 +85,7 @@ async def test_settled_reissue_deep_in_a_log_travels_first_while_a_zone_lacks_it
         assert far.device.cards.standing(lost.card, bytes(32), bytes(8), bytes(16)).replaced_by is not None
 
 
+@pytest.mark.full
 async def test_only_the_money_after_the_acknowledgement_is_open(office):
     async with office.running("near") as near:
         site, phone = Site(office, (near, near, near)), Phone()

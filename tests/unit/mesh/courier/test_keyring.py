@@ -83,6 +83,7 @@ async def test_venue_of_300_devices_catches_up_in_one_round(office):
         await assert_sales_cross(phone, near, far)
 
 
+@pytest.mark.full
 async def test_device_enrolled_after_a_rotation_decrypts_older_chunks(office):
     phone = Phone()
     async with office.running("far") as far:
@@ -141,6 +142,7 @@ async def test_sales_cross_while_every_key_is_known_to_some_revoked_device(offic
         await assert_unreadable(office, name, phone, sales)
 
 
+@pytest.mark.full
 async def test_bar_that_a_restored_office_forgot_keeps_exchanging_until_the_key_is_repaired(office):
     restored = office.copy()
     await office.enrol("late")
@@ -173,6 +175,7 @@ def test_largest_envelope_opens_and_damaged_ones_are_refused():
             unwrap(EnvelopeKey(key.key, boxes).wrap(chunk), *own)
 
 
+@pytest.mark.full
 @pytest.mark.proves("B3")
 async def test_phone_cannot_read_modify_or_rename_chunks(office):
     await office.revoke("stolen")

@@ -35,6 +35,7 @@ async def site(tmp_path):
         yield Site(office, (near, far, third))
 
 
+@pytest.mark.full
 async def test_empty_phone_gets_the_newest_of_each_tier_in_priority_order(site):
     gateway = site.log("gateway", 300, role=Role.GATEWAY, lane=Lane.CONTROL)
     gateway.append(Kind.DOUBLE_SPEND, b"proof")
@@ -56,6 +57,7 @@ async def test_empty_phone_gets_the_newest_of_each_tier_in_priority_order(site):
     assert all(has_entry(site.far, log, seq) for log, seq in ((gateway, 301), (gateway, 1001), (taps, 1500)))
 
 
+@pytest.mark.full
 async def test_zone_far_behind_converges_while_new_taps_go_first(site):
     logs = [site.log(f"bar {number}", 1500) for number in range(3)]
     logs.append(site.log("gateway", 500, role=Role.GATEWAY, lane=Lane.CONTROL))

@@ -117,6 +117,7 @@ def test_detection_times_are_ordered_and_spending_is_bounded(plan: VenuePlan, se
     assert sample.unreplicated_s <= sample.settled_s or plan.zone(sample.first_zone).gateway
 
 
+@pytest.mark.full
 @settings(max_examples=40)
 @given(_plans(), st.sampled_from(NAMES), st.floats(0.0, 3600.0), SEEDS)
 def test_earliest_arrivals_match_bellman_ford(plan: VenuePlan, zone: str, at_s: float, seed: int) -> None:

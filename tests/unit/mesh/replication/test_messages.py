@@ -50,6 +50,7 @@ MESSAGES = st.one_of(
 )
 
 
+@pytest.mark.full
 @given(MESSAGES)
 def test_messages_round_trip(message):
     frame = messages.encode_message(message)

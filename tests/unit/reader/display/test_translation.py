@@ -86,6 +86,7 @@ def test_messages_are_extractable_literals_with_plain_placeholders():
                 assert re.fullmatch(r"([^{}]|\{[a-z_]+\})+", ast.literal_eval(node.args[0])), f"{path}:{node.lineno}"
 
 
+@pytest.mark.full
 def test_english_start_up_does_not_import_babel():
     script = "import sys, reader.cli, reader.program.run; sys.exit('babel' in sys.modules)"
     subprocess.run([sys.executable, "-c", script], cwd=tool.TREE, check=True)
@@ -148,6 +149,7 @@ def test_no_notice_stays_english_by_accident(operation):
                 assert not english_left(text), f"{notice}: {text}"
 
 
+@pytest.mark.full
 def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch):
     counters: list[Counter] = []
     make = World.counter

@@ -251,6 +251,7 @@ def test_first_page_returns_after_each_sale(browser):
         assert staff.text(".keys") == first_page
 
 
+@pytest.mark.full
 def test_a_touch_is_answered_without_asking_the_reader(browser):
     """How soon is measured by experiments/015_screen/touches.py."""
     with still_page(browser, products(300), often=OFTEN) as still:

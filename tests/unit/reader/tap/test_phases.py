@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from reader.tap.phases import TRANSITIONS
 from tests.support.register.checkout import World
 from tests.support.register.tap_scenarios import all_scenarios
 
 
+@pytest.mark.full
 def test_the_scenarios_walk_every_edge_of_the_table_and_no_other() -> None:
     walked: set[tuple[type, type, type]] = set()
     for one in all_scenarios():

@@ -39,6 +39,7 @@ def test_wristband_torn_at_two_readers_works_at_a_third(world, before, operation
         assert green.balance_minor == final
 
 
+@pytest.mark.full
 def test_torn_tap_completes_over_the_remains_of_an_earlier_tear(world):
     one, other = world.counter("bar A"), world.counter("bar B")
     for torn_after in SECOND_TEARS:

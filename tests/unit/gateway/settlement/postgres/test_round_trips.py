@@ -113,6 +113,7 @@ def operate(ledgers, directory, evening, counts):
         return ledger_report(ledger) | {"epoch": None}
 
 
+@pytest.mark.full
 def test_every_operation_sends_a_bounded_number_of_statements(database_address, tmp_path, counts):
     report = operate(PostgresLedgers(database_address), tmp_path / "postgresql", BusyEvening(), counts)
     assert not {name: count for name, count in counts.items() if count > STATEMENTS_MAX[name]}

@@ -81,6 +81,7 @@ def test_prefetched_rows_follow_later_writes(session):
         assert rows.sums([CARD, b"unknown"]) == [(CARD, [1, 2, 3, 4], None)]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("maintenance", ["SELECT", "ANALYZE", "VACUUM ANALYZE"])
 def test_lookups_use_indexes_whatever_autovacuum_saw(session, maintenance):
     rows = PostgresRows(session)

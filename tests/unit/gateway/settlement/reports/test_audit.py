@@ -4,6 +4,8 @@ import pickle
 import subprocess
 import sys
 
+import pytest
+
 from gateway.settlement.audit import audit
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.codec import encode
@@ -34,6 +36,7 @@ def corruptions(body, step=1):
     return [body[:at] + bytes([body[at] ^ 0x20]) + body[at + 1 :] for at in range(0, len(body), step)]
 
 
+@pytest.mark.full
 def test_released_ledger_with_quarantined_entries_passes_the_audit(tmp_path):
     venue = Venue()
     author, forker = venue.device("author", Role.READER, Role.TILL, Role.MANAGER), venue.device("forker", Role.READER)

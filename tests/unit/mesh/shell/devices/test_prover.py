@@ -68,6 +68,7 @@ async def test_block_proof_and_taps_survive_the_loss_of_the_replica(tmp_path):
             assert device.cards.standing(card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.HELD
 
 
+@pytest.mark.full
 async def test_many_double_spends_are_all_proven(tmp_path):
     scene, proven = Scene(), set()
     cards = {scene.spend_twice(scene.issue(number)) for number in range(150)}

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
+import pytest
 import trio
 import trio.lowlevel
 import trio.testing
@@ -96,6 +97,7 @@ async def _run(directory, transport, notes, task_status=trio.TASK_STATUS_IGNORED
             await network.run()
 
 
+@pytest.mark.full
 async def test_peer_over_the_link_limit_is_rejected_without_a_ban_and_admitted_later(tmp_path, mock_clock):
     venue, lan = Venue(), MemoryNetwork()
     hub, *bars = (venue.device(f"bar {number}", Role.READER) for number in range(LINKS_MAX + 2))

@@ -389,6 +389,7 @@ async def _card_key_of(directory):
         return device.views.card_mac_key(document)
 
 
+@pytest.mark.full
 def test_only_selling_devices_get_the_ntag_key(office):
     first, till = office.enrol("Bar A", "reader"), office.enrol("Till", "till")
     others = [office.enrol(f"A {role}", role) for role in ("courier", "gateway", "settlement")]

@@ -73,6 +73,7 @@ async def test_restored_office_revokes_later_devices_by_name_and_fingerprint(eve
     assert {certificate.name for certificate in by_name.recovery.devices} == {"Bar A", "Bar B"}
 
 
+@pytest.mark.full
 @pytest.mark.proves("C4")
 async def test_restored_office_reissues_no_name_or_code(event):
     event.back_up()
@@ -100,6 +101,7 @@ async def test_recovery_voids_codes_issued_before_the_backup(event):
     assert (await recover_from_manager(event.office)).voided_codes == (), "the new code stays good"
 
 
+@pytest.mark.full
 async def test_confirmed_move_keeps_the_join_codes(event):
     event.invite("Bar A", venue=event.lost)
     event.back_up()

@@ -218,6 +218,7 @@ def reopened(path):
     return frontier
 
 
+@pytest.mark.full
 @given(order=st.permutations([(0, 0, 4), (0, 5, 9), (0, 10, 19), (1, 11, 14), (1, 15, 18), (0, 25, 29), (2, 0, 11)]))
 @settings(max_examples=25)
 def test_frontier_with_forks_and_detached_segments_survives_reopening(order, tmp_path_factory):

@@ -286,6 +286,7 @@ def test_only_entitled_roles_decide(event, bars):
     assert event.nights() == [{"B": "silent"}] and event.replica().views.closes.last_night() is None
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(25))
 def test_verdict_with_any_logs_missing_covers_every_sale_before_its_closes(event, seed):
     rng, bars, before_close = random.Random(seed), [Bar(event, name) for name in "ABC"], {}
@@ -310,6 +311,7 @@ def test_verdict_with_any_logs_missing_covers_every_sale_before_its_closes(event
                 assert all(log.log_id in replica.held for log in before_close[part.device.serial, part.close.night])
 
 
+@pytest.mark.full
 def test_stolen_key_cannot_exceed_the_limit_of_nights(event, bars):
     a, b = bars
     a.close()

@@ -77,6 +77,7 @@ def test_counted_cash_and_totals_carry_over_to_the_next_day() -> None:
     assert (second.z, second.expected_minor, second.closing.total_minor) == (32, 8900, 128_716)
 
 
+@pytest.mark.full
 def test_totals_agree_for_random_sales() -> None:
     rng = random.Random(7)
     for _ in range(50):

@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender, decode_sale
 from mesh.views.sales.postings import sale_postings
@@ -19,6 +21,7 @@ def confusing_bytes(rng, length):
     return (data + rng.choice((b"", b"\x40", b"\x40\x00")))[-length:] if length else b""
 
 
+@pytest.mark.full
 def test_read_sale_agrees_with_the_strict_decoder():
     rng = random.Random(5)
     for _ in range(5000):

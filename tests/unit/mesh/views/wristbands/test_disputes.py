@@ -135,6 +135,7 @@ def test_untrusted_tap_starts_a_branch_only_once_a_trusted_device_has_read_it(sc
     assert len(prove_case(*scene.cases(), VENUE.root).taps) == 2
 
 
+@pytest.mark.full
 def test_credit_grows_when_the_clones_missing_debit_arrives(scene):
     copy = scene.guest.clone()
     copy.sell(scene.lost, 3000)
@@ -147,6 +148,7 @@ def test_credit_grows_when_the_clones_missing_debit_arrives(scene):
     assert scene.balance() == 9500 and [case.resolution for case in scene.cases()] == ["credited"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("decider", ["unblock", "credit", "till"])
 @pytest.mark.parametrize(
     ("event", "balance_minor"),
