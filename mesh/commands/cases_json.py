@@ -56,6 +56,7 @@ def search_document(source: CaseSource, matches: TopUpMatches, history: Fields |
             "till": match.till,
             "time_ms": match.time_ms,
             "amount_minor": match.amount_minor,
+            "corrected_minor": match.corrected_minor,
             "is_valid": match.is_valid,
         }
         for match in matches.best

@@ -69,7 +69,7 @@ def search_lines(document: Fields) -> Iterator[str]:
             (
                 *(top_up["wristband"], _time(top_up["time_ms"], "%Y-%m-%d %H:%M:%S"), top_up["till"]),
                 *(money(top_up["amount_minor"]), money(top_up["balance_minor"])),
-                "" if top_up["is_valid"] else "not valid",
+                _top_up_note(top_up, money),
             )
             for top_up in top_ups
         ]
@@ -83,6 +83,14 @@ def search_lines(document: Fields) -> Iterator[str]:
         if document["has_more"]:
             yield "More top-ups match. Narrow the search with --till, --amount or --at, or raise --limit."
         yield "Ask the guest what they bought, and compare: tapmesh cases find WRISTBAND"
+
+
+def _top_up_note(top_up: Fields, money: _Money) -> str:
+    if not top_up["is_valid"]:
+        return "not valid"
+    if (corrected_minor := top_up["corrected_minor"]) is None:
+        return ""
+    return f"corrected to {money(corrected_minor)}" if corrected_minor else "voided"
 
 
 def history_lines(history: Fields) -> Iterator[str]:

@@ -16,7 +16,6 @@ from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.statement import MissingWrite
 from reader.display import balance_text
-from reader.orders.operations import OPERATIONS
 from reader.wristbands.statement import AccountLine, MiniStatement
 
 LINES_MAX: Final = 4
@@ -147,5 +146,4 @@ def _amount(line: AccountLine, currency: Currency) -> str:
     amount = currency.format(abs(line.change_minor))
     if line.operation in {Operation.SALE, None}:
         return amount
-    assert line.operation is not None
-    return OPERATIONS[line.operation].amount_text.format(amount=amount)
+    return line.info.amount_text.format(amount=amount)

@@ -6,7 +6,6 @@ from mesh.core.currency import Currency
 from mesh.messages import _, join
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
-from reader.orders.operations import OPERATIONS
 from reader.wristbands.statement import AccountLine, MiniStatement
 
 
@@ -72,4 +71,4 @@ def _line(line: AccountLine, currency: Currency) -> str:
     amount, left = currency.format(abs(line.change_minor)), currency.format(line.balance_minor)
     if line.operation is None:
         return f"       {sign} {amount} at {line.device_name}, balance {left} (not synced)"
-    return f"       {sign} {amount} {OPERATIONS[line.operation].name} at {line.device_name}, balance {left}"
+    return f"       {sign} {amount} {line.info.name} at {line.device_name}, balance {left}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from mesh.core.cash_rounding import round_cash
 from mesh.core.currency import Currency
 from mesh.messages import _, sentences
 from reader.orders.intent import Basket
@@ -17,7 +18,7 @@ def correction_prompt(basket: Basket, currency: Currency) -> str:
     return sentences(_("Tap the wristband that was topped up."), change if basket.corrected_minor else "")
 
 
-def correction_result(screen: Green, currency: Currency) -> str:
+def correction_result(screen: Green, currency: Currency, cash_increment: int) -> str:
     """Say what to do about the cash; empty for any other tap. A mistyped amount may never have been paid."""
     adjustment = screen.intent.adjustment
     if adjustment is None or not adjustment.top_up:
@@ -27,7 +28,7 @@ def correction_result(screen: Green, currency: Currency) -> str:
     elif screen.already_paid:
         text = _("Return any cash still owed.")
     elif adjustment.corrected_minor:
-        text = _("Return any cash paid above {amount}.")
+        text = _("Keep {amount} in total, and return the rest.")
     else:
         text = _("Return any cash paid for it.")
-    return text.format(amount=currency.format(adjustment.corrected_minor))
+    return text.format(amount=currency.format(round_cash(adjustment.corrected_minor, cash_increment)))

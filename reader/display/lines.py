@@ -36,7 +36,9 @@ _ROUNDED_NOTICES: Final = frozenset(
 
 def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_ABILITIES) -> str:
     match screen:
-        case Green(intent=intent, balance_minor=balance) if result := correction_result(screen, currency):
+        case Green(intent=intent, balance_minor=balance) if result := correction_result(
+            screen, currency, abilities.cash_increment
+        ):
             done = f"{'ALREADY DONE: ' * screen.already_paid}{_tap_result(intent, currency)}"
             return f"GREEN  {done}; {_balance_text(intent, balance, currency)}. {result}"
         case Green(intent=intent, balance_minor=balance, already_paid=True):

@@ -50,7 +50,7 @@ def transient_panel(
     """Return a screen's panel and its display time in seconds, or None if the steady panel covers it."""
     match screen:
         case Green():
-            return _green(screen, currency), GREEN_S
+            return _green(screen, currency, abilities.cash_increment), GREEN_S
         case OrderSettled():
             return payment_panels.settled_panel(screen, currency), GREEN_S
         case Red(card=card, account=account) if offers := assistance.offers(card, account, currency):
@@ -220,10 +220,10 @@ def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str,
     return Panel(Light.AMBER, _("PAID: SERVE"), amount, _("Already paid."), staff, choices)
 
 
-def _green(screen: Green, currency: Currency) -> Panel:
+def _green(screen: Green, currency: Currency, cash_increment: int) -> Panel:
     intent, operation = screen.intent, screen.intent.info
     title, staff, amount = operation.done_title, operation.instruction, intent.amount_minor
-    if result := correction_result(screen, currency):
+    if result := correction_result(screen, currency, cash_increment):
         title, staff = _("ALREADY DONE") if screen.already_paid else title, result
     elif screen.already_paid and is_served(intent):
         title = _("ALREADY PAID")
@@ -238,7 +238,7 @@ def _green(screen: Green, currency: Currency) -> Panel:
         staff = _("Serve {items}.").format(items=items)
     if intent.cash_minor is not None and intent.operation is Operation.PAYOUT:
         amount = intent.cash_minor
-    else:
+    elif not result:
         staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
     if intent.operation in SHOWS_NUMBER:
         staff = sentences(staff, _("Wristband {number}").format(number=wristband_number(intent.card)))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import Operation, Role
 from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.messages import _
@@ -21,6 +22,8 @@ class Abilities:
     has_card_terminal: bool = True
     has_voucher_key: bool = True
     """Issuing vouchers leaves no log entry, so a register knows only whether it could verify one."""
+    cash_increment: int = NO_ROUNDING
+    """The venue's cash rounding, in minor units."""
 
     def can_tap(self, operation: Operation) -> bool:
         """Return False if this register would decline the operation on every wristband."""

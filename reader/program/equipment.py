@@ -8,6 +8,7 @@ from typing import Literal
 
 import trio
 
+from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.shell.devices.device import Device
@@ -50,6 +51,7 @@ class Equipment:
             has_open_drawer=self.register.drawer.state.is_open,
             has_card_terminal=self.takes_cards,
             has_voucher_key=terms is not None and terms.card_mac_key is not None,
+            cash_increment=NO_ROUNDING if terms is None else terms.cash_rounding_minor,
         )
 
 

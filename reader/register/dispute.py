@@ -28,8 +28,8 @@ class CannotReimburse(LocalError):
     """The reimbursement was refused, and nothing was changed."""
 
 
-async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
-    """Durably append a reimbursement for the numbered side.
+async def reimburse_side(device: Device, card: bytes, side_number: str) -> bool:
+    """Durably append a reimbursement for the numbered side, and return True if that changed anything.
 
     This is idempotent. The same till may switch to the other side, unless that would reduce money already reissued.
     """
@@ -38,10 +38,10 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
     if Role.TILL not in device.certificate.roles or document is None:
         raise CannotReimburse(_("only a till with the venue configuration can do that. Nothing was changed"))
     if _is_credited_by_manager(device, card, side):
-        return
+        return False
     existing = _existing_reimbursement(account, side)
     if existing is not None and any(tap.tap_id == existing.tap_id for tap in side.taps):
-        return
+        return False
     left_minor = cap_left_minor(account, side.consumed, document.caps.copy_minor)
     amount_minor = min(_spent_minor(account, side, document.rules), left_minor)
     drafts: list[EntryDraft] = []
@@ -59,6 +59,7 @@ async def reimburse_side(device: Device, card: bytes, side_number: str) -> None:
         drafts.append(EntryDraft(Lane.MONEY, Kind.BORNE, body.encode()))
     if drafts:
         await device.with_pen(lambda writer: writer.append_all(drafts))
+    return bool(drafts)
 
 
 def _spent_minor(account: WristbandAccount, side: SpendBranch, rules: int) -> int:

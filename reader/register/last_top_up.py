@@ -24,11 +24,13 @@ from mesh.entries.till import decode_till
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.messages import _
 from mesh.shell.devices.device import Device
+from mesh.views.wristbands.caps import ZERO_TOTALS, TillCap
 from reader.orders.operations import TOP_UPS
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.register.drawer import RegisterError
 from reader.register.own_sales import scan_own_entries, take_supplement
 from reader.tap.commands import NewOrder
+from reader.wristbands.decline_text import above_cap
 
 
 class LastTopUp(NamedTuple):
@@ -96,6 +98,10 @@ async def build_correction(device: Device, corrected_minor: int, currency: Curre
     if change_minor > 0 and top_up.payment.method is PaymentMethod.CARD:
         text = _("the last top-up was paid by card. To raise it, make another top-up of {amount}")
         raise RegisterError(text.format(amount=currency.format(change_minor)))
+    config = device.venue.document()
+    if change_minor > 0 and config is not None and corrected_minor > config.caps.top_up_minor:
+        refusal = above_cap(TillCap.TOP_UP, Operation.TOP_UP, corrected_minor, ZERO_TOTALS, config.caps, currency)
+        raise RegisterError(refusal.staff)
     operation = Operation.TOP_UP if change_minor > 0 else Operation.PAYOUT
     return NewOrder(operation, abs(change_minor), card=top_up.record.card, corrects=top_up)
 

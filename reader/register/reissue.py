@@ -43,7 +43,7 @@ LastPresented: TypeAlias = "Balance | Red | None"
 
 
 class CannotReissue(LocalError):
-    """The account cannot be moved or corrected now, and nothing was changed."""
+    """The account cannot be moved or corrected now."""
 
 
 def is_account_command(line: str) -> bool:
@@ -60,10 +60,12 @@ async def parse_account_command(
     match line.lower().split():
         case ["reissue", *number, "not", side]:
             card = _select_wristband(number, device, last)
-            await reimburse_side(device, card, side)
-            return await _reissue(device, card, sighted(card))
+            _refuse_if_moved_twice(device, card)
+            is_recorded = await reimburse_side(device, card, side)
+            return await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
         case ["reissue", *number]:
             card = _select_wristband(number, device, last)
+            _refuse_if_moved_twice(device, card)
             return await _reissue(device, card, sighted(card))
         case ["correct"]:
             if not isinstance(last, Balance) or not last.account.signed_record:
@@ -87,15 +89,17 @@ def _select_wristband(number: Sequence[str], device: Device, last: LastPresented
     return last.card
 
 
-async def _reissue(device: Device, card: bytes, sighted: Sequence[bytes]) -> NewOrder:
-    _refuse_if_moved_twice(device, card)
+async def _reissue(
+    device: Device, card: bytes, sighted: Sequence[bytes], *, is_dispute_recorded: bool = False
+) -> NewOrder:
     statement, number = await _statement(device, card, sighted), wristband_number(card)
     missing = _missing_text(device, statement)
     if not statement.movable_minor:
         reason = _("wristband {number} has no balance to move").format(number=number)
         if outgoing_reissues(device.cards.account(card)):
             reason = _("the balance of wristband {number} has already been moved to another one").format(number=number)
-        raise CannotReissue(join(". ", (reason, missing, _("Nothing was changed"))))
+        outcome = _("The dispute was recorded") if is_dispute_recorded else _("Nothing was changed")
+        raise CannotReissue(join(". ", (reason, missing, outcome)))
     currency = _currency(device)
     sides = side_lines(device.cards, card, partial(author_name, device))
     reimbursed = reimbursement_text(device, card, currency)

@@ -49,6 +49,8 @@ class NightCommands:
 
     async def execute(self, line: str, screen: str) -> RegisterResult | None:
         """Execute a normalised line, as :meth:`Register.execute` does."""
+        if _VERBS.get(line) == CLOSE or line.split()[:1] == ["count"]:
+            self._refuse_during_correction()
         if line in _VERBS:
             self._register.cashiers.signer(screen)  # Neither records a cashier, but both need one as a count does.
             return await (self._close() if _VERBS[line] == CLOSE else self._keeper.open_on_request())
@@ -60,6 +62,11 @@ class NightCommands:
                 return await self._after_count(reply)
             case _:
                 return result
+
+    def _refuse_during_correction(self) -> None:
+        """A top-up can be corrected only within its own shift and night."""
+        if isinstance(phase := self._machine().phase, Armed) and phase.basket.corrects is not None:
+            raise RegisterError(_("finish or cancel the top-up correction first. Nothing was changed"))
 
     async def _close(self) -> RegisterReply:
         """An order that nobody has paid for stays, because a close only covers recorded money."""

@@ -18,7 +18,7 @@ from reader.wristbands.statement import records_on_chip
 
 _USED_SINCE_TOP_UP: Final = TapRefusal(
     DeclineReason.USED_SINCE,
-    _("This wristband has been used since the top-up."),
+    _("This wristband has changed since the top-up. Tap it again to check its balance."),
     _("This top-up can no longer be changed."),
 )
 

@@ -17,8 +17,10 @@ from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.decisions import is_decided, rejected_records
 from mesh.views.wristbands.reimbursements import SpendBranch, spend_branches
 from mesh.views.wristbands.statement import WitnessedRecord, account_statement, missing_writes
+from mesh.views.wristbands.top_up_voids import find_top_up_voids
 from mesh.views.wristbands.view import WristbandsView
 from reader.card import InconsistentWristband, UnreadableWristband, ValidWristband
+from reader.orders.operations import OPERATIONS, TOP_UP_VOID, OperationInfo
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 
 LINES_SHOWN: Final = 5
@@ -38,6 +40,12 @@ class AccountLine:
     log_id: bytes = b""
     seq: int = 0
     """With `log_id`, the position of the TAP entry, if there is one."""
+    is_top_up_void: bool = False
+
+    @property
+    def info(self) -> OperationInfo:
+        assert self.operation is not None
+        return TOP_UP_VOID if self.is_top_up_void else OPERATIONS[self.operation]
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,12 +136,13 @@ def _logged_lines(
 ) -> dict[Transaction, tuple[bytes, AccountLine]]:
     """Map each valid tap of a wristband to the record that it wrote and its statement line."""
     valid, log_ids = set(wristbands.account(card).counted), wristbands.log_ids()
-    logged = {}
-    for transaction, written in wristbands.taps(card):
+    taps, logged = list(wristbands.taps(card)), {}
+    voids = find_top_up_voids((transaction, decode_record(written)) for transaction, written in taps)
+    for transaction, written in taps:
         if transaction.operation != MOVED_AWAY and transaction in valid:
             change = transaction.amount_minor if transaction.operation in _CREDITING else -transaction.amount_minor
             log_id = log_ids[transaction.log]
-            details = (decode_record(written).balance, log_id, transaction.seq)
+            details = (decode_record(written).balance, log_id, transaction.seq, transaction in voids)
             logged[transaction] = written, AccountLine(transaction.named_operation, change, name_of(log_id), *details)
     return logged
 

@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from datetime import datetime, time, tzinfo
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.fields import BODY, KIND, TIME_MS
+from mesh.entries.adjustment import decode_adjustment
+from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.entries.tap_body import decode_tap, peek_tap
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import LocalError, PeerError
@@ -53,6 +55,8 @@ class TopUpMatch:
     amount_minor: int
     is_valid: bool
     """False if the top-up was cancelled or is untrusted, so that the account does not include it."""
+    corrected_minor: int | None = None
+    """The amount after its last correction: 0 if it was voided, and None if it has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,18 +73,32 @@ class _Candidate:
     time_ms: int
     till: str
     body: bytes
+    tap_id: bytes
+    amount_minor: int
+
+
+_Corrections: TypeAlias = dict[tuple[str, bytes], tuple[int, int, int]]
+"""By till and top-up: the time, seq and resulting amount of its last correction."""
 
 
 def find_top_ups(holdings: Holdings, query: TopUpQuery, limit: int = MATCHES_SHOWN) -> TopUpMatches:
     """Return up to `limit` matching top-ups, including those that issued a wristband. Raise :class:`NoSuchTill`."""
+    corrections: _Corrections = {}
+    logs = _till_logs(holdings, query.till)
+    top_ups = [found for log_id, till in logs for found in _scan(holdings, log_id, till, query, corrections)]
+    corrected = {key: amount_minor for key, (_, _, amount_minor) in corrections.items()}
+    wanted_minor = query.amount_minor
     candidates = [
-        found for log_id, till in _till_logs(holdings, query.till) for found in _scan(holdings, log_id, till, query)
+        found
+        for found in top_ups
+        if wanted_minor is None or wanted_minor in {found.amount_minor, corrected.get((found.till, found.tap_id))}
     ]
     heapq.heapify(candidates)
     matches: list[TopUpMatch] = []
     while candidates and len(matches) <= limit:
-        if (match := _look_up(holdings, heapq.heappop(candidates))) is not None:
-            matches.append(match)
+        found = heapq.heappop(candidates)
+        if (match := _look_up(holdings, found)) is not None:
+            matches.append(replace(match, corrected_minor=corrected.get((found.till, found.tap_id))))
     return TopUpMatches(tuple(matches[:limit]), len(matches) > limit)
 
 
@@ -99,22 +117,22 @@ def _till_logs(holdings: Holdings, name: str | None) -> list[tuple[bytes, str]]:
     raise NoSuchTill(f"no till named {name!r} is known here (known tills: {known})")
 
 
-def _scan(holdings: Holdings, log_id: bytes, till: str, query: TopUpQuery) -> Iterator[_Candidate]:
+def _scan(
+    holdings: Holdings, log_id: bytes, till: str, query: TopUpQuery, corrections: _Corrections
+) -> Iterator[_Candidate]:
+    """Yield the top-ups near the query's time, and add to `corrections`. :func:`_look_up` drops malformed ones."""
+    correction_seq = 0  # A tap that raises a top-up is not a top-up of its own.
     for batch in holdings.batches(log_id, 1, ENTRY_SEQ_MAX):
         for fields, entry_id in zip(batch.fields, batch.ids, strict=True):
-            if fields[KIND] == Kind.TAP and _has_amount(fields[BODY], query.amount_minor):
-                time_ms = fields[TIME_MS]
-                if (rank := _rank(time_ms, query)) is not None:
-                    yield _Candidate(rank, entry_id, time_ms, till, fields[BODY])
-
-
-def _has_amount(body: bytes, wanted_minor: int | None) -> bool:
-    """Check a TAP body without decoding it. A malformed one may pass, and is dropped by :func:`_look_up`."""
-    try:
-        _, operation, amount_minor = peek_tap(body)
-    except IndexError:
-        return False
-    return operation in CASH_IN_OPERATIONS and wanted_minor in {None, amount_minor}
+            kind, seq, time_ms, body = fields[KIND], fields[SEQ], fields[TIME_MS], fields[BODY]
+            with suppress(IndexError, PeerError):
+                if kind == Kind.TAP and seq != correction_seq:
+                    tap_id, operation, amount_minor = peek_tap(body)
+                    if operation in CASH_IN_OPERATIONS and (rank := _rank(time_ms, query)) is not None:
+                        yield _Candidate(rank, entry_id, time_ms, till, body, tap_id, amount_minor)
+                elif kind == Kind.ADJUSTMENT and (adjustment := decode_adjustment(body)).top_up:
+                    key, correction = (till, adjustment.top_up), (time_ms, seq, adjustment.corrected_minor)
+                    corrections[key], correction_seq = max(correction, corrections.get(key, correction)), seq + 2
 
 
 def _rank(time_ms: int, query: TopUpQuery) -> int | None:

@@ -2,6 +2,7 @@
 
 from contextlib import closing
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,12 +10,15 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.views.register.day import business_days
-from reader.display.panels import steady_panel
+from reader.display.lines import format_line
+from reader.display.panels import steady_panel, transient_panel
 from reader.orders.intent import Basket
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.top_up_voids import CARD_REFUND_DUE
+from reader.register.drawer import RegisterError
 from reader.register.last_top_up import find_last_top_up
+from reader.screen.night_commands import NightCommands
 from reader.tap import events
 from reader.tap.events import TapNotice
 from reader.tap.recovery import ReturnedEntries, apply_returned_entries
@@ -71,13 +75,16 @@ def test_till_without_the_reader_role_lowers_raises_and_voids(world, bar):
     world.round_cash_to(5)
     top_up(till, 10_002, chip=chip)
     for corrected_minor, cash_minor, text in (
-        (5003, 5005, "Return any cash paid above EUR 50.03"),
-        (6001, 6000, "pays EUR 60.01 in total"),
-        (0, 0, "Return any cash paid for it"),
+        (5003, 5005, "Keep EUR 50.05 in total, and return the rest."),
+        (6001, 6000, "pays EUR 60.00 in total."),
+        (0, 0, "Return any cash paid for it."),
     ):
         correct(till, corrected_minor)
         assert steady_panel(till.machine, EUR, Abilities()).choices == ("cancel",)
-        assert text in told(till.hold(chip))
+        (green,), abilities = greens(till.hold(chip)), Abilities(cash_increment=5)
+        assert format_line(green, EUR, abilities).endswith(text)
+        staff = transient_panel(green, EUR, abilities)[0].staff
+        assert text in staff and "rounded" not in staff
         assert till.transactions[-1] == [Kind.ADJUSTMENT, Kind.SUPPLEMENT, Kind.TAP]
         assert (balance(till, chip), day(till).expected_minor) == (700 + corrected_minor, cash_minor)
         assert (day(till).drawer.top_ups_minor, last_top_up(till).amount_minor) == (corrected_minor, corrected_minor)
@@ -257,3 +264,32 @@ def test_credit_without_a_receipt_has_its_own_cap(world, bar):
     order(bar, -600)
     assert greens(bar.hold(chip)), "returned deposits have a receipt"
     top_up(bar, 700, chip=chip)
+
+
+def test_cancelled_void_that_reached_the_wristband_is_not_called_a_use(bar):
+    chip = top_up(bar)
+    correct(bar)
+    bar.hold(chip, away_after_write=True)
+    bar.cancel()
+    correct(bar)
+    assert "has changed since the top-up. Tap it again to check its balance" in told(bar.hold(chip))
+    assert "too little: type 'correct'" in told(bar.hold(chip))
+
+
+def test_statement_names_a_void(bar):
+    chip = top_up(bar)
+    correct(bar, 5000)
+    bar.hold(chip)
+    bar.ring(Operation.PAYOUT, 0)
+    bar.hold(chip)
+    statement = told(bar.hold(chip))
+    assert "- EUR 450.00 top-up void at" in statement and "- EUR 50.00 payout at" in statement
+
+
+@pytest.mark.parametrize("line", ["count 500", "close", "close the night"])
+async def test_shift_and_night_stay_open_during_a_correction(bar, line):
+    top_up(bar)
+    correct(bar)
+    commands = NightCommands(Mock(), Mock(), lambda: bar.machine, is_stall=False)
+    with pytest.raises(RegisterError, match="cancel the top-up correction first"):
+        await commands.execute(line, "")

@@ -149,3 +149,18 @@ async def test_reimbursement_needs_a_double_spend_and_a_till(tmp_path):
             with pytest.raises(CannotReimburse, match=why):
                 await parse_account_command(f"reissue {scene.number} {line}", device, None)
         assert reimbursements(device, scene.band) == []
+
+
+async def test_dispute_that_leaves_nothing_to_move_says_that_it_was_recorded(tmp_path):
+    scene = ClonedWristband(tmp_path)
+    band, till = Wristband(scene.venue, 2), LogWriter(scene.venue.device("Other till", Role.TILL, Role.READER))
+    band.issue(till, 500)
+    bar = LogWriter(scene.venue.device("Bar C", Role.READER))
+    band.clone().sell(bar, 500)
+    band.sell(till, 500)
+    store_logs(scene.directory, till, bar)
+    async with open_device(scene.directory) as device:
+        for outcome in ("The dispute was recorded", "Nothing was changed"):
+            with pytest.raises(CannotReissue, match=f"no balance to move. {outcome}$"):
+                await parse_account_command(f"reissue {wristband_number(band.card)} not 1", device, None)
+            assert reimbursements(device, band) == [500]

@@ -5,6 +5,8 @@ from datetime import datetime, time, timedelta, timezone
 import pytest
 
 from mesh.core.kinds import Kind, Operation, Role
+from mesh.entries.adjustment import Adjustment
+from mesh.entries.supplement import Supplement
 from mesh.views.reports.top_up_search import TopUpQuery, find_top_ups
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
@@ -74,3 +76,16 @@ def test_logs_of_bars_are_not_read():
     replica = Replica([till, bar])
     bar.entries = None
     assert len(find_top_ups(replica, TopUpQuery(amount_minor=500)).best) == 1
+
+
+def test_corrected_top_up_is_found_once_by_its_first_and_its_final_amount():
+    till, band = LogWriter(TILL), Wristband(VENUE, 9)
+    first = band.issue(till, 500)
+    for operation, change_minor, corrected_minor in ((Operation.PAYOUT, 450, 50), (Operation.TOP_UP, 20, 70)):
+        till.append(Kind.ADJUSTMENT, Adjustment(first.tap_id, corrected_minor).encode())
+        till.append(Kind.SUPPLEMENT, Supplement(0).encode())
+        band.tap(till, operation, change_minor)
+    replica = Replica([till])
+    for amount_minor, expected in ((None, [(500, 70)]), (500, [(500, 70)]), (70, [(500, 70)]), (50, []), (20, [])):
+        matches = find_top_ups(replica, TopUpQuery(amount_minor=amount_minor)).best
+        assert [(match.amount_minor, match.corrected_minor) for match in matches] == expected
