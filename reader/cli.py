@@ -70,11 +70,12 @@ def run(
     Commands on standard input:
       sale 6.50    void    cancel    served    not-served    status    quit
     At a till (top-up station):
-      topup 20.00    refund 3.00    payout    issue    reissue 3f9a-77c2    correct
+      topup 20.00    void topup    correct topup 20.00    payout
+      refund 3.00    issue    reissue 3f9a-77c2    correct
 
     An order stays open until a wristband is tapped or the order is cancelled. 'void' reverses the last sale and
     needs the wristband that paid. With no order open, a tap shows the wristband's balance, number and last five
-    transactions.
+    transactions. 'refund' is a credit without receipt: it raises the balance.
     """
     with importing_without_collection():  # Imported late to keep --help fast.
         from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415

@@ -59,7 +59,7 @@ def merge_lines(view: VenueConfigView, before: Sequence[bytes]) -> Iterator[str]
 def _format_value(field: str, value: object, currency: Currency) -> str:
     match value:
         case None:
-            return "'no such zone'" if field.startswith(ZONE_PREFIX) else "the default"
+            return "not defined" if field.startswith(ZONE_PREFIX) else "the default"
         case bytes():
             return "a secret key"
         case int() if field.endswith("_minor"):

@@ -167,7 +167,7 @@ class CloneDemo:
         """Show the reason for the return trip, from the night report of `bar`."""
         report = await trio.to_thread.run_sync(read_night, self.event.readers[bar].directory)
         if not any(backlog.zone == zone for backlog in report.backlogs):
-            raise DemoFailed(f"{bar} does not report that the {zone} lacks the block")
+            raise DemoFailed(f"{bar} did not warn that the {zone} has not received the wristband block")
         self.stage.narrate(f"{bar} blocks the wristband, and warns that the {zone} has not confirmed it.")
 
     async def _wait_until_synced(self, courier: ChildProcess, readers: tuple[str, ...], since: int) -> None:

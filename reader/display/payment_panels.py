@@ -155,7 +155,7 @@ def _paid_top_up(basket: Basket, *, is_armed: bool) -> Panel:
     title, staff = OPERATIONS[basket.operation].waiting_title, _("Paid by card: take no cash.")
     if is_armed:
         attendee = _("Tap your wristband.")
-        return Panel(Light.PLAIN, title, attendee=attendee, staff=staff)
+        return Panel(Light.PLAIN, title, attendee=attendee, staff=sentences(_("Tap a wristband."), staff))
     staff = _("Paid by card, but not on a wristband yet: {choose}, or cancel and refund the card.")
     return Panel(Light.AMBER, title, attendee=_("One moment, please."), staff=staff.format(choose=ARM_AGAIN))
 

@@ -101,8 +101,8 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
     if splits_token(refund, original):
         raise RegisterError(
             _(
-                "a voucher can only be refunded in full: type 'back {number}', then enter the items that the guest "
-                "keeps. Nothing was changed"
+                "a voucher can only be refunded in full: refund all of receipt {number}, then enter the items that "
+                "the guest keeps. Nothing was changed"
             ).format(number=number)
         )
     return refund

@@ -22,7 +22,7 @@ from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
-from reader.wristbands.account_usage import is_excess_suspect, unsettled_debits
+from reader.wristbands.account_usage import is_excess_suspect, unsettled_debits, unsettled_top_ups
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
@@ -110,6 +110,7 @@ class VenueViews:
             account_minor=account_minor,
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
+            unsettled_top_ups_minor=unsettled_top_ups(cards, card, is_settled),
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)

@@ -360,7 +360,7 @@ def _check_till_caps(
     totals, caps = presented.till_totals.get(record.period, ZERO_TOTALS), terms.caps
     cap = first_exceeded_cap(tap.operation, tap.amount_minor, totals, caps)
     if tap.is_credit and tap.amount_minor > caps.credit_minor:
-        text = decline_text.above_credit_cap(terms.currency.format(caps.credit_minor))
+        text = decline_text.above_credit_cap(caps.credit_minor, terms.currency)
     elif cap is None:
         return None
     elif tap.is_top_up_void and cap is TillCap.PAYOUT:

@@ -64,9 +64,11 @@ def above_cap(
     return DeclineText(staff.format(**values), attendee.format(**values), remedy)
 
 
-def above_credit_cap(cap: str) -> DeclineText:
+def above_credit_cap(cap_minor: int, currency: Currency) -> DeclineText:
     staff = _("Send the guest to the office. A credit without receipt is limited to {cap}.")
-    return DeclineText(staff.format(cap=cap), _("Please ask at the office."))
+    if not cap_minor:
+        staff = _("Send the guest to the office. Credits without receipt are switched off.")
+    return DeclineText(staff.format(cap=currency.format(cap_minor)), _("Please ask at the office."))
 
 
 def void_above_cap(cap: str) -> DeclineText:

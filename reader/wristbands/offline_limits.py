@@ -14,8 +14,9 @@ The offline counters are part of the signed wristband record. These rules apply,
    spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
    do the limits decide alone.
-6. The void of a top-up is not spending, and counts towards no limit. It needs a check as a payout would, but only once
-   the top-up is settled: from then on, a copy of the wristband could have spent all of it.
+6. The void of a top-up is not spending, and adds nothing to the record's counters. It needs a check as a payout would,
+   but only if it takes back settled money, all of which a copy of the wristband could have spent. Until they are
+   settled, such voids count towards the ceiling for further voids and payouts.
 """
 
 from __future__ import annotations
@@ -75,6 +76,8 @@ class SettlementStatus:
     """The request that `response` and `check_state` belong to."""
     next_attempt: int = 0
     """The `attempt` for a new request."""
+    unsettled_top_ups_minor: int | None = None
+    """The account's unsettled top-ups less its unsettled voids; None if they were not looked up."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""
@@ -152,10 +155,11 @@ def approved_minor(response: CheckResponse, settlement: SettlementStatus) -> int
 def limit_blocking_debit(
     record: WristbandRecord, amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits, *, is_cash: bool
 ) -> Limit | None:
-    """Apply rules 3 to 5 to a debit that would write `record`."""
+    """Apply rules 3 to 6 to a debit that would write `record`."""
     limit = exceeded_limit(record, limits, settlement.recent_taps)
     if limit is None:
-        limit = _exceeded_account_limit(amount_minor, settlement, limits)
+        voided_minor = max(0, -(settlement.unsettled_top_ups_minor or 0)) if is_cash else 0
+        limit = _exceeded_account_limit(voided_minor + amount_minor, settlement, limits)
     balance_minor = record.balance + amount_minor
     if limit is None and exceeds_account(amount_minor, balance_minor, settlement, limits, is_cash=is_cash):
         return Limit.CEILING
@@ -163,8 +167,9 @@ def limit_blocking_debit(
 
 
 def may_void_offline(amount_minor: int, settlement: SettlementStatus) -> bool:
-    """Apply rule 6. The void must also fit into the known account."""
-    is_covered = settlement.available_minor is None or amount_minor <= settlement.available_minor
+    """Apply rule 6. The void must fit into the known account, and into its unsettled top-ups."""
+    bounds = settlement.available_minor, settlement.unsettled_top_ups_minor
+    is_covered = all(bound is None or amount_minor <= bound for bound in bounds)
     return is_covered and not (settlement.settled or settlement.is_blocked_elsewhere)
 
 

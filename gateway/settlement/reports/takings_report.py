@@ -23,7 +23,7 @@ from mesh.views.wristbands.number import wristband_number
 
 _COLUMNS: Final = ("device", "hour", "sales", "sold", "given back", "to be paid", "put on wristbands", "paid out")
 _EXTRA_COLUMNS: Final = ("deposits charged", "deposits returned", "tips", "rounding", "top-ups by card")
-REFUNDS_NOTE: Final = "Note: Refunds are those to wristbands, including voids and credits without receipt."
+REFUNDS_NOTE: Final = "Note: Refunds are those to wristbands, including voided sales and credits without receipt."
 _SALES_COUNT: Final = "No. of sales"
 
 

@@ -230,8 +230,9 @@ def test_void_works_offline_and_uses_up_no_offline_limit(tmp_path):
         till, bar = site.reader("till"), site.reader("bar")
         till.is_online = bar.is_online = False
         chip = top_up(till)
-        correct(till, 15_000)
-        assert greens(till.hold(chip))
+        for corrected_minor in (31_000, 15_000):
+            correct(till, corrected_minor)
+            assert greens(till.hold(chip))
         bar.replica.pull(till.replica)
         assert [bar.pay(chip, 5000) for _ in range(3)] == [5000] * 3
 
@@ -261,6 +262,9 @@ def test_credit_without_a_receipt_has_its_own_cap(world, bar):
     assert "limited to EUR 5.00" in told(bar.hold(chip))
     bar.ring(Operation.REFUND, 500)
     assert "credit without receipt of EUR 5.00" in told(greens(bar.hold(chip)))
+    world.terms = replace(world.terms, stated=ConfiguredLimits(credit_cap_minor=0))
+    bar.ring(Operation.REFUND, 1)
+    assert "Credits without receipt are switched off" in told(bar.hold(chip))
     order(bar, -600)
     assert greens(bar.hold(chip)), "returned deposits have a receipt"
     top_up(bar, 700, chip=chip)
@@ -293,3 +297,22 @@ async def test_shift_and_night_stay_open_during_a_correction(bar, line):
     commands = NightCommands(Mock(), Mock(), lambda: bar.machine, is_stall=False)
     with pytest.raises(RegisterError, match="cancel the top-up correction first"):
         await commands.execute(line, "")
+
+
+@pytest.mark.parametrize(("first_minor", "second_minor"), [(15_000, 14_999), (30_001, 0), (15_000, None)])
+def test_steps_do_not_avoid_the_check_of_a_settled_top_up(tmp_path, first_minor, second_minor):
+    with closing(Site(tmp_path)) as site:
+        till = site.reader("till")
+        chip = site.top_up(till, 30_000)
+        correct(till, first_minor)
+        assert greens(till.hold(chip))
+        till.is_online = False
+        if second_minor is None:
+            till.ring(Operation.PAYOUT, 0)
+        else:
+            correct(till, second_minor)
+        assert decline_reason(till.hold(chip)) is DeclineReason.CHECK_UNANSWERED
+        till.is_online = True
+        site.sync(till)
+        correct(till, last_top_up(till).amount_minor - 100)
+        assert greens(till.hold(chip))
