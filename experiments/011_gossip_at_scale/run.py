@@ -107,6 +107,7 @@ def build_scenario(readers: int, taps_per_s: float, seconds: float) -> Scenario:
             price_cents=(300, 900),
             cancels=0.0,
             walks_away=0.0,
+            loses_power=0.0,
         ),
         network=QUALITY,
     )
