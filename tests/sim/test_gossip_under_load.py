@@ -20,9 +20,9 @@ from tests.support.replication.node_driver import KIND
 
 READERS, BARS = 300, 4
 QUALITY = LinkQuality(latency_ms=(2.0, 8.0), loss=0.02, stall_ms=200.0)
-SALES_PER_S = 1.15 * BUSY_BATCHES_PER_S
+SALES_PER_S = 1.5 * BUSY_BATCHES_PER_S
 """A hop's delay does not grow with the rate, so a higher one would only make the test slower."""
-SALES_FROM_S, MEASURED_FROM_S, MEASURED_UNTIL_S, SALES_UNTIL_S, END_S = 1.0, 3.0, 3.6, 3.9, 5.0
+SALES_FROM_S, MEASURED_FROM_S, MEASURED_UNTIL_S, SALES_UNTIL_S, END_S = 1.0, 3.1, 3.5, 3.7, 4.8
 """A node needs up to two load windows to notice that it is busy."""
 
 

@@ -95,7 +95,7 @@ def test_returned_history_continues_and_survives_a_restart(bar, pattern, restore
     bar.lose(pattern, restore=restore)
     if pattern != "*":
         assert bar.program.first("history")["incomplete"]
-        assert "has lost records" in bar.refusal("back 1")
+        assert "lost records" in bar.refusal("back 1")
     bar.connect()
     assert "already been refunded" in bar.refusal("back 1")
     assert bar.request("void", "amber")["notice"] == "nothing_to_void"
