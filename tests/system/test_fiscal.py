@@ -182,7 +182,7 @@ def test_register_whose_sales_are_a_day_old_gets_a_new_system(world: World) -> N
     options = "--dir", world.settlement, "--unsent", unsent, "--decimal-comma"
     assert "2 sales are left" in world.does("reset", "Bar A", *options)
     assert re.fullmatch(r"receipt;time;with VAT\n(\d;[^;]+;\d+,\d\d\n){2}", unsent.read_text())
-    assert "2 for the accountant" in world.does("status", "--dir", world.settlement)
+    assert "2 left for the accountant" in world.does("status", "--dir", world.settlement)
     world.sells(1)
     with world.agent() as agent:
         world.finishes(agent)
@@ -195,7 +195,7 @@ def test_register_whose_sales_are_a_day_old_gets_a_new_system(world: World) -> N
     with world.agent("--take-over") as agent:
         world.finishes(agent)
     assert world.journal()["sales"] == 3, "sales that were left to the accountant are never sent"
-    assert "3 sales declared, 2 for the accountant" in world.does("status", "--dir", world.settlement)
+    assert "3 sales declared, 2 left for the accountant" in world.does("status", "--dir", world.settlement)
 
 
 @pytest.mark.full

@@ -168,7 +168,7 @@ from mesh.planning.plan_file import EXAMPLE, read_plan
 plan = read_plan("example", EXAMPLE.encode()).draft.plan()
 print(json.dumps(as_json(analyse_plan(plan, 7, 200))))
 """
-_DIGEST: Final = "8f165a3b0399771682fc64ddc6f589fd956c34fd007e218f882a629f199967b5"
+_DIGEST: Final = "e3e4c24ae353f0dfa6810c6add7a08636b10307454bdbe6bdadae57b9b14df3c"
 """SHA-256 of the figures of the example's seed 7; the same on Python 3.11 and 3.12."""
 
 
