@@ -95,7 +95,7 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
             assert any(event == {"event": "caught", "round": rounds} for event in events), demo.stderr.read()
             page.until("/Bar A[^]*Bar C|Bar C[^]*Bar A/.test(document.querySelector('.case').innerText)")
             page.until(f"document.querySelector('#cases').innerText.includes('{state}')")
-            page.until("/south.*no connection/.test(document.querySelector('.map').textContent)")
+            page.until("/south.*No connection/.test(document.querySelector('.map').textContent)")
             page.until("/Courier/.test(document.querySelector('.map').textContent)")
         finally:
             os.killpg(demo.pid, signal.SIGINT)
