@@ -391,7 +391,7 @@ def test_terminal_view_shows_the_same_states_and_restores_the_screen(device: Pat
 
     until("R E A D Y")
     os.write(ours, b"topup 5.00\n")
-    until("T O   T O P   U P")
+    until("T O P - U P")
     field.present()
     until("T O P P E D   U P")
     until("\a")
