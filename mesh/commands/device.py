@@ -21,6 +21,7 @@ from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.office.venue import accept_response
 from mesh.shell.service.bootstrap_import import submit_bootstrap
+from mesh.shell.service.notice_text import roles_text
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.quarantine import quarantine_replica
 from mesh.shell.system.files import read_file
@@ -104,11 +105,7 @@ def show(directory: Path) -> None:
 
 
 def describe_device(certificate: DeviceCertificate) -> str:
-    return f"{certificate.name!r} ({format_roles(certificate)}), fingerprint {certificate.fingerprint}"
-
-
-def format_roles(certificate: DeviceCertificate) -> str:
-    return ", ".join(sorted(role.value for role in certificate.roles)) or "no role"
+    return f"{certificate.name!r} ({roles_text(certificate)}), fingerprint {certificate.fingerprint}"
 
 
 @device.command("set-aside")

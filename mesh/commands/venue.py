@@ -11,7 +11,7 @@ import trio
 
 from mesh.commands.approvals import approvals_command, release_command
 from mesh.commands.default_venue import remember_venue
-from mesh.commands.device import describe_device, format_roles
+from mesh.commands.device import describe_device
 from mesh.commands.join import codes, enrol_from_list, root, welcome
 from mesh.commands.labels import format_entries
 from mesh.commands.limits import limit_lines, limits_command
@@ -44,6 +44,7 @@ from mesh.shell.office.venue import (
     repeat_response,
     upgrade_rules,
 )
+from mesh.shell.service.notice_text import roles_text
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, FiscalCountry
@@ -358,7 +359,7 @@ def show(venue: Path) -> None:
         status = "active" if certificate.serial in active else "retired"
         if (number := revoked.get(certificate.serial)) is not None:
             status = f"REVOKED (revocation {number})"
-        rows.append((certificate.name, format_roles(certificate), certificate.fingerprint, status))
+        rows.append((certificate.name, roles_text(certificate), certificate.fingerprint, status))
     echo_lines(["", *format_table(rows)])
 
 
