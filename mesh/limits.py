@@ -451,3 +451,11 @@ SHOP_REQUEST_BYTES_MAX: Final = 4096
 SHOP_ORDER_ID_CHARS_MAX: Final = 64
 SHOP_ORDERS_MAX: Final = 200_000
 """Orders that the service keeps in memory, including refused ones, at about 400 bytes each."""
+
+# Claims and the guest page
+GUEST_PAGE_ADDRESS_CHARS_MAX: Final = 100
+"""Keeps the QR code with the access link small enough for a receipt."""
+PAYEE_NAME_CHARS_MAX: Final = 70
+"""The limit in a SEPA credit transfer."""
+PAYEE_ADDRESS_CHARS_MAX: Final = 140
+SEALED_CLAIM_BYTES_MAX: Final = 1024

@@ -23,6 +23,7 @@ from mesh.commands.revoke import retire_command, revoke_command, rotate_command
 from mesh.commands.seller import describe_seller, seller_changes, seller_options
 from mesh.commands.table import format_table
 from mesh.commands.vouchers import vouchers
+from mesh.core.access_code import parse_page_address
 from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
 from mesh.core.currencies import known_currency
 from mesh.core.currency import Currency
@@ -285,6 +286,11 @@ def starter_command(venue: Path, out: Path) -> None:
     type=click.Choice([*(country.value for country in FiscalCountry), NO_FISCAL]),
     help="Report every sale to this country's fiscal API. Registers warn, then stop, if sales stay unsent for a day.",
 )
+@click.option(
+    "--guest-page",
+    metavar="URL",
+    help="Public address of the guest page, for the QR codes at bars and on receipts. An empty value removes it.",
+)
 @seller_options
 def edit(  # noqa: PLR0913  (one for each option)
     venue: Path,
@@ -298,6 +304,7 @@ def edit(  # noqa: PLR0913  (one for each option)
     newest_rules: bool,
     courier_zones: tuple[tuple[str, int], ...],
     large_top_up: str | None,
+    guest_page: str | None,
     **seller: str | None,
 ) -> None:
     """Change the venue configuration.
@@ -306,6 +313,8 @@ def edit(  # noqa: PLR0913  (one for each option)
     """
     with exit_on_error():
         details = seller_changes(seller, read_config(venue)) if set(seller.values()) != {None} else {}
+        if guest_page is not None:
+            details |= _guest_page_change(guest_page, read_config(venue))
         if allow_ntag:
             trio.run(allow_small_chips, venue)
         if newest_rules:
@@ -370,6 +379,11 @@ def _parse_cap(currency: Currency, text: str) -> int:
     return cap_minor
 
 
+def _guest_page_change(typed: str, config: VenueConfig) -> dict[str, str]:
+    address = parse_page_address(typed) if typed else ""
+    return {} if address == (config.guest_page or "") else {"guest_page": address}
+
+
 def _zone_names(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(map(plain_name, names))
 
@@ -390,6 +404,8 @@ def _print_configuration(config: VenueConfig) -> None:
         echo(f"Top-ups above {config.currency.format(config.confirm_top_up_minor)} need a confirmation on the screen")
     if config.fiscal is not None:
         echo(f"Fiscal mode: {config.fiscal.name}. Every sale must reach the fiscal API within a day")
+    if config.guest_page:
+        echo(f"Guest page: {config.guest_page}")
     echo_lines(describe_seller(config))
     if config.rules < RULES_LATEST:
         echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")

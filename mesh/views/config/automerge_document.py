@@ -31,6 +31,7 @@ from mesh.limits import (
     COURIER_INTERVAL_MINUTES_MAX,
     DOCUMENT_CHANGE_OPERATIONS_MAX,
     ENTRY_BODY_BYTES_MAX,
+    GUEST_PAGE_ADDRESS_CHARS_MAX,
     MONEY_RULES_MAX,
     SELLER_TEXT_CHARS_MAX,
     VENUE_NAME_CHARS_MAX,
@@ -88,6 +89,7 @@ class ConfigFields:
     vat_number: str | None = None
     courier_zones: tuple[tuple[str, int], ...] = ()
     confirm_top_up_minor: int | None = None
+    guest_page: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +118,7 @@ class ConfigEdit:
     courier_zones: tuple[tuple[str, int], ...] = ()
     """Zones with their new courier intervals in minutes; 0 for a zone that couriers no longer serve."""
     confirm_top_up_minor: int | None = None
+    guest_page: str | None = None
 
 
 class _Field(NamedTuple):
@@ -140,6 +143,10 @@ def is_seller_text(value: object) -> bool:
     return isinstance(value, str) and len(value) <= SELLER_TEXT_CHARS_MAX and value.isprintable()
 
 
+def _is_page_address(value: object) -> bool:
+    return isinstance(value, str) and len(value) <= GUEST_PAGE_ADDRESS_CHARS_MAX and value.isprintable()
+
+
 _FIELDS: Final[dict[str, _Field]] = {
     "name": _Field(ScalarType.Str, _is_venue_name, required=True),
     "currency": _Field(ScalarType.Str, lambda value: isinstance(value, str) and is_currency_code(value), required=True),
@@ -156,6 +163,7 @@ _FIELDS: Final[dict[str, _Field]] = {
     "cash_rounding_minor": _int_field(NO_ROUNDING, INCREMENT_MINOR_MAX),
     **dict.fromkeys(("seller_name", "seller_address", "siret", "vat_number"), _Field(ScalarType.Str, is_seller_text)),
     "confirm_top_up_minor": _int_field(0, AMOUNT_MINOR_MAX),
+    "guest_page": _Field(ScalarType.Str, _is_page_address),
 }
 """The scalar fields, in the order in which a change writes them.
 

@@ -70,6 +70,13 @@ class VenueConfig:
     """The zones that couriers serve, each with the expected minutes between visits. Earlier releases ignore them."""
     confirm_top_up_minor: int | None = None
     """The stated :attr:`large_top_up_minor`, or None for the default. Earlier releases ignore it."""
+    guest_page: str | None = None
+    """The guest page's public address; None or empty if there is none. Earlier releases ignore it."""
+
+    @property
+    def has_access_codes(self) -> bool:
+        """False for older events, whose wristband MAC key is absent or known to every device, even to couriers."""
+        return self.card_key_id is not None
 
     @property
     def large_top_up_minor(self) -> int:
