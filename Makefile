@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment demo test test-full check bench pictures soak mutants requirements lock clean
+.PHONY: help environment demo test test-full check check-js bench pictures soak mutants requirements lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -37,6 +37,10 @@ check: environment ## Lint, formatting, types of the source, and the directions 
 	$(BIN)/mypy
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py
 
+check-js: ## Lint and formatting of JavaScript; needs npm
+	@npm ci --prefix tools/javascript --ignore-scripts --no-audit --no-fund --silent
+	tools/javascript/node_modules/.bin/biome ci --error-on-warnings --no-errors-on-unmatched
+
 bench: environment ## Measure replication between two processes; docs/PERFORMANCE.md lists the other benchmarks
 	@$(BIN)/tapmesh bench sync $(or $(ARGS),--entries 200000 --logs 50)
 
@@ -61,5 +65,5 @@ lock: ## Choose the newest allowed versions again and write the locks (needs a p
 	$(COMPILE) pyproject.toml --extra pkcs11 --extra postgres --group dev --output-file requirements.lock
 
 clean: ## Remove the environments and caches; stores and keys are never touched
-	rm -rf .venv .venv.busy .venv-lock .mypy_cache .pytest_cache .ruff_cache .hypothesis build dist *.egg-info
+	rm -rf .venv .venv.busy .venv-lock .mypy_cache .pytest_cache .ruff_cache .hypothesis build dist *.egg-info tools/javascript/node_modules
 	find mesh reader gateway tests tools experiments -name __pycache__ -prune -exec rm -rf {} + 2>/dev/null || true
