@@ -6,9 +6,13 @@ An event has five *master keys*, one for each key of the chip. Master 0 administ
 
 from __future__ import annotations
 
+import hmac
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
+
+from mesh.core.bundle_key import KeyName
+from mesh.core.kinds import SELLING, Role
 
 MASTER_BYTES: Final = 16
 ADMIN_KEY: Final = 0
@@ -17,6 +21,8 @@ LAST_GENERATION: Final = 4
 GENERATIONS: Final = range(FIRST_GENERATION, LAST_GENERATION + 1)
 """The generations of the sales key. Each is also the number of the chip key that holds it."""
 KEY_NUMBERS: Final = range(ADMIN_KEY, LAST_GENERATION + 1)
+_SEALED_ADMIN_GENERATION: Final = LAST_GENERATION + 1
+_DERIVATION_DOMAIN: Final = b"tapmesh/chip-key/1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,3 +44,18 @@ class ChipKeys:
     def can_personalise(self) -> bool:
         """True if this device holds all five masters, which personalising and resetting a chip need."""
         return all(number in self.masters for number in KEY_NUMBERS)
+
+
+def derive_secret(root_seed: bytes, event: bytes, number: int) -> bytes:
+    """Derive the 32-byte secret that begins with master `number`. Any backup of the root key thus has every master."""
+    return hmac.digest(root_seed, _DERIVATION_DOMAIN + event + bytes([number]), "sha256")
+
+
+def sealed_name(number: int, secret_id: bytes) -> KeyName:
+    """Return the name under which master `number` is sealed. That format has no generation 0."""
+    return KeyName(_SEALED_ADMIN_GENERATION if number == ADMIN_KEY else number, secret_id)
+
+
+def may_hold_chip_keys(roles: frozenset[Role]) -> bool:
+    """Return True for readers and tills. The office derives the keys, so managers need none."""
+    return bool(roles & SELLING)

@@ -92,6 +92,8 @@ class Kind(IntEnum):
     """A device's current faults, such as a full disk or dead letters; telemetry lane."""
     CLOCKS = 45
     """How the clocks that a device has read differ from its own, for the next HEARTBEAT; telemetry lane."""
+    CHIP_KEY = 53
+    """A master key of keyed wristbands, encrypted for each entitled reader and till; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

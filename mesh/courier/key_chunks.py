@@ -25,7 +25,8 @@ class KeyChunk:
     @property
     def is_urgent(self) -> bool:
         """True for a revocation or a key rotation, but not for an enrolment."""
-        return Kind.REVOCATION in self.kinds or (Kind.BUNDLE_KEY in self.kinds and Kind.DEVICE not in self.kinds)
+        has_keys = not self.kinds.isdisjoint({Kind.BUNDLE_KEY, Kind.CHIP_KEY})
+        return Kind.REVOCATION in self.kinds or (has_keys and Kind.DEVICE not in self.kinds)
 
 
 def is_manager_log(genesis: Genesis) -> bool:

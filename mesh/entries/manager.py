@@ -1,4 +1,4 @@
-"""Configuration, certificates and keys that only managers may publish: VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY."""
+"""Configuration, certificates and keys that only managers may publish."""
 
 from __future__ import annotations
 
@@ -31,4 +31,7 @@ BUNDLE_KEY: Final = EntryDefinition(
 )
 CARD_KEY: Final = EntryDefinition(
     Kind.CARD_KEY, Lane.CONTROL, lambda body, root: decode_sealed_keys(body), _show_sealed_keys, _MANAGER
+)
+CHIP_KEY: Final = EntryDefinition(
+    Kind.CHIP_KEY, Lane.CONTROL, lambda body, root: decode_sealed_keys(body), _show_sealed_keys, _MANAGER
 )

@@ -27,7 +27,7 @@ from mesh.entries.end import END
 from mesh.entries.health import HEALTH
 from mesh.entries.heartbeat import HEARTBEAT
 from mesh.entries.latency import LATENCY
-from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
+from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, CHIP_KEY, DEVICE, VENUE_CHANGE
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF
 from mesh.entries.night_mark import NIGHT_MARK, SIGN_OFF
 from mesh.entries.reasons import describe_reason
@@ -51,6 +51,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     APPROVAL_RELEASE,
     NIGHT_MARK,
     SIGN_OFF,
+    CHIP_KEY,
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),

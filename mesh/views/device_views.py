@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeAlias
 from mesh.core.bundle_key import may_hold_card_key
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
+from mesh.core.chip_keys import ChipKeys, may_hold_chip_keys
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
@@ -78,6 +79,9 @@ class DeviceViews:
         self.card_keys = BundleKeysView(self.trust, may_hold_card_key)
         self.card_mac_key: Callable[[VenueConfig], bytes | None] = lambda config: config.card_mac_key
         """Hook that returns the MAC key for small chips, or None. A device replaces it to decrypt its own copy."""
+        self.chip_keys = BundleKeysView(self.trust, may_hold_chip_keys)
+        self.own_chip_keys: Callable[[], ChipKeys | None] = lambda: None
+        """Hook that returns the keys of keyed wristbands. A device replaces it to decrypt its own copies."""
         self.receipts = AcknowledgementsView(root, own_logs, self.trust, tables)
         self.checks = OnlineChecksView(root, self.trust, tables)
         self.approvals = ApprovalsView(self.checks, self.cards, own_logs, tables)
@@ -233,6 +237,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
+    Kind.CHIP_KEY: lambda views, entry: views.chip_keys.fold(*entry.with_roles),
     Kind.END: _fold_end,
     **{kind: partial(_fold_night, kind) for kind in NIGHT_KINDS},
     Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),

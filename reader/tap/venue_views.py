@@ -10,6 +10,7 @@ from typing import Final
 
 from mesh.core.approval import ATTEMPTS, parse_approval
 from mesh.core.chain import EntryBatch
+from mesh.core.chip_keys import ChipKeys
 from mesh.core.currency import Currency
 from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
 from mesh.entries.transaction import HASH_PREFIX_BYTES
@@ -61,11 +62,12 @@ class VenueViews:
         return self._views.changing
 
     def terms(self) -> VenueTerms | None:
-        config = self._views.venue.document()
-        if config is not self._document or self._lacks_card_key:
+        config, chip_keys = self._views.venue.document(), self._views.own_chip_keys()
+        has_new_keys = self._terms is not None and chip_keys is not self._terms.chip_keys
+        if config is not self._document or self._lacks_card_key or has_new_keys:
             # Cached, because one tap reads the terms a dozen times.
             card_mac_key = None if config is None else self._views.card_mac_key(config)
-            self._document, self._terms = config, None if config is None else _terms(config, card_mac_key)
+            self._document, self._terms = config, None if config is None else _terms(config, card_mac_key, chip_keys)
             self._lacks_card_key = card_mac_key is None and config is not None and config.takes_small_chips
         return self._terms
 
@@ -172,7 +174,7 @@ def writer_name(views: DeviceViews, record: bytes) -> str:
     return join_with_word(_("or"), names) or _("an unknown device")
 
 
-def _terms(config: VenueConfig, card_mac_key: bytes | None) -> VenueTerms:
+def _terms(config: VenueConfig, card_mac_key: bytes | None, chip_keys: ChipKeys | None) -> VenueTerms:
     return VenueTerms(
         config.event,
         config.card_id_key,
@@ -182,6 +184,7 @@ def _terms(config: VenueConfig, card_mac_key: bytes | None) -> VenueTerms:
         config.stated,
         card_mac_key=card_mac_key,
         cash_rounding_minor=config.cash_rounding_minor,
+        chip_keys=chip_keys,
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from mesh.core.cash_rounding import NO_ROUNDING
+from mesh.core.chip_keys import ChipKeys
 from mesh.core.currency import Currency
 from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
 
@@ -23,6 +24,8 @@ class VenueTerms:
     card_mac_key: bytes | None = None
     """The 16-byte MAC key for small chips and vouchers, if the venue has one and it has arrived."""
     cash_rounding_minor: int = NO_ROUNDING
+    chip_keys: ChipKeys | None = None
+    """This device's keys for keyed wristbands; None until the event has distributed any."""
 
     @property
     def limits(self) -> OfflineLimits:

@@ -13,6 +13,7 @@ from hypothesis import Phase, given, settings
 
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.approval import Approval
+from mesh.core.bundle_key import BOX_BYTES, KeyName, encode_sealed_keys
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.offline_limits import Limit
@@ -152,7 +153,14 @@ def adjustments():
     return [as_history(VENUE, [LogWriter(BARS[0]), till])]
 
 
-SOURCES = (released_events, wristband_histories, nights, incidents, adjustments)
+def chip_keys():
+    """Return a manager's log with a wristband key."""
+    office, boxes = checkpoints.office_log([]), {TILL.certificate.serial: bytes(BOX_BYTES)}
+    office.append(Kind.CHIP_KEY, encode_sealed_keys(KeyName(1, bytes(16)), boxes))
+    return [as_history(VENUE, [LogWriter(TILL), office])]
+
+
+SOURCES = (released_events, wristband_histories, nights, incidents, adjustments, chip_keys)
 
 if __name__ == "__main__":
     for source in SOURCES:

@@ -33,7 +33,7 @@ from mesh.shell.devices.faults import Faults
 from mesh.shell.devices.history import OwnHistory, note_missing_store
 from mesh.shell.devices.host import Host, open_host
 from mesh.shell.devices.prover import Prover
-from mesh.shell.devices.sealed_keys import load_wristband_mac_key
+from mesh.shell.devices.sealed_keys import load_link_seed, load_wristband_mac_key
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.storage.damage import explain_own_damage
@@ -47,6 +47,7 @@ from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.views.device_views import DeviceViews
+from mesh.views.membership.chip_keys import ChipKeyring
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.standing import Conflict, TapRef
@@ -94,6 +95,10 @@ class Device(Host):
         self.views = DeviceViews(identity.root, own_logs=own_logs, tables=Tables(checkpoint))
         self.views.changing = threading.Lock()
         self.views.card_mac_key = partial(load_wristband_mac_key, identity, self.views)
+        self.chip_keyring = ChipKeyring(
+            self.views.venue, self.views.chip_keys, identity.certificate, partial(load_link_seed, identity)
+        )
+        self.views.own_chip_keys = self.chip_keyring.current
         super().__init__(
             identity,
             self.views,

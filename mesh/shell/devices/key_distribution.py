@@ -58,14 +58,14 @@ async def rotate(device: ManagerDevice, random_bytes: Callable[[int], bytes] = o
     key = random_bytes(KEY_BYTES)
     name = KeyName(generation, key_id(key))
     devices = device.views.bundle_keys.entitled(device.views.devices.all())
-    left_out = await _publish_key(device, Kind.BUNDLE_KEY, name, key, devices, random_bytes)
+    left_out = await publish_key(device, Kind.BUNDLE_KEY, name, key, devices, random_bytes)
     holders = sorted(certificate.name for certificate in devices if certificate.name not in left_out)
     return KeyRotation(name, tuple(holders), left_out)
 
 
 async def publish_wristband_key(device: Device, key: bytes) -> None:
     """Publish the wristband key encrypted for this manager only, which distributes it later."""
-    await _publish_key(
+    await publish_key(
         device, Kind.CARD_KEY, KeyName(WRISTBAND_KEY_GENERATION, key_id(key)), key, [device.certificate], os.urandom
     )
 
@@ -88,7 +88,7 @@ async def distribute_keys(
         keys = open_boxes(view.boxes_for(device.certificate.serial), link_seed)
         for name in names:
             if name in keys:
-                await _publish_key(
+                await publish_key(
                     device, kind, name, keys[name], view.without_box(name, views.devices.all()), random_bytes
                 )
         return keys.keys()
@@ -103,13 +103,13 @@ async def distribute_keys(
         await share(Kind.CARD_KEY, views.card_keys, [KeyName(WRISTBAND_KEY_GENERATION, document.card_key_id)])
 
 
-async def _publish_key(
+async def publish_key(
     device: ManagerDevice,
     kind: Kind,
     name: KeyName,
     key: bytes,
     devices: Sequence[DeviceCertificate],
-    random_bytes: Callable[[int], bytes],
+    random_bytes: Callable[[int], bytes] = os.urandom,
 ) -> tuple[str, ...]:
     """Publish a sealed box of `key` for each device. Return the names of those for which encryption failed."""
     boxes: dict[int, bytes] = {}

@@ -19,7 +19,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
-from mesh.shell.devices.device import open_device
+from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.key_distribution import distribute_missing_keys, publish_wristband_key
 from mesh.shell.identity.enrolment import install_certificate, make_device, validate_response
 from mesh.shell.identity.keys import load_identity
@@ -30,6 +30,7 @@ from mesh.shell.office.authority import (
     create_authority,
     open_authority,
 )
+from mesh.shell.office.chip_keys import distribute_chip_keys
 from mesh.shell.office.manager import open_manager
 from mesh.shell.office.sign_off import record_retirements
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
@@ -143,6 +144,7 @@ async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
                 await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
         await record_retirements(device, authority)
         await distribute_missing_keys(device)
+        await distribute_chip_keys(device, authority)
     return export_bootstrap(load_identity(manager))
 
 
@@ -150,13 +152,17 @@ async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:
     """Apply `edit`, which may be empty, and return the venue configuration. Raises :class:`NoDocument`."""
     async with open_manager(venue) as device:
         if edit != ConfigEdit():
-            log_id = await device.open_lane(Lane.CONTROL)
-            body = make_change(device.venue.changes(), log_id, edit)
-            await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
+            await append_edit(device, edit)
         document = device.venue.document()
     if document is None:
         raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
     return document
+
+
+async def append_edit(manager: Device, edit: ConfigEdit) -> None:
+    """Record an edit of the venue configuration in an open manager's log."""
+    log_id = await manager.open_lane(Lane.CONTROL)
+    await manager.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_change(manager.venue.changes(), log_id, edit))
 
 
 async def allow_small_chips(venue: Path) -> VenueConfig:

@@ -51,13 +51,21 @@ def bars_in_sync(device: Device) -> list[DeviceCertificate]:
 
 
 async def confirm_updates(device: Device, updates: Sequence[UrgentUpdate]) -> None:
-    """Append a CONFIRMATION entry if it says something new. Peers are included, because older releases write none."""
-    is_revoked = device.certificate.serial in device.trust.revocations
-    if not updates or is_revoked or device.usage(Lane.TELEMETRY).share >= QUOTA_SHARE_MAX:
-        return
-    bars = [key_id(bar.log_key) for bar in bars_in_sync(device)]
+    """Append a CONFIRMATION entry if it says something new. Peers are included, because older releases write none.
+
+    Wristband keys are confirmed only by the device that has decrypted them.
+    """
     with device.views.changing:
-        new = device.views.confirmations.unconfirmed({update.id for update in updates}, bars)
+        keys = device.chip_keyring.confirmation_ids()
+    is_revoked = device.certificate.serial in device.trust.revocations
+    if not (updates or keys) or is_revoked or device.usage(Lane.TELEMETRY).share >= QUOTA_SHARE_MAX:
+        return
+    own, update_ids = key_id(device.certificate.log_key), {update.id for update in updates}
+    peers = [bar for bar in (key_id(bar.log_key) for bar in bars_in_sync(device)) if bar != own]
+    with device.views.changing:
+        unconfirmed = device.views.confirmations.unconfirmed
+        new = unconfirmed(update_ids | keys, [own] if device.certificate.roles & SELLING else [])
+        new |= unconfirmed(update_ids, peers)
     if new:
         confirmation = {
             bar: sorted(ids)[:CONFIRMATION_UPDATES_MAX] for bar, ids in islice(new.items(), CONFIRMATION_DEVICES_MAX)

@@ -16,7 +16,9 @@ from typing import Any, Final, NamedTuple, TypeVar
 from automerge._automerge import Transaction
 from automerge.core import ROOT, Document, ObjType, ScalarType
 
+from mesh.core.bundle_key import KEY_ID_BYTES
 from mesh.core.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
+from mesh.core.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, is_currency_code
 from mesh.core.device_name import plain_name
 from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
@@ -90,6 +92,12 @@ class ConfigFields:
     courier_zones: tuple[tuple[str, int], ...] = ()
     confirm_top_up_minor: int | None = None
     guest_page: str | None = None
+    chip_key_ids: bytes | None = None
+    keyed_wristbands: int | None = None
+    keyed_only: int | None = None
+    keyed_in_bulk: int | None = None
+    key_generation_sent: int | None = None
+    key_generation: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +127,12 @@ class ConfigEdit:
     """Zones with their new courier intervals in minutes; 0 for a zone that couriers no longer serve."""
     confirm_top_up_minor: int | None = None
     guest_page: str | None = None
+    chip_key_ids: bytes | None = None
+    keyed_wristbands: int | None = None
+    keyed_only: int | None = None
+    keyed_in_bulk: int | None = None
+    key_generation_sent: int | None = None
+    key_generation: int | None = None
 
 
 class _Field(NamedTuple):
@@ -164,6 +178,9 @@ _FIELDS: Final[dict[str, _Field]] = {
     **dict.fromkeys(("seller_name", "seller_address", "siret", "vat_number"), _Field(ScalarType.Str, is_seller_text)),
     "confirm_top_up_minor": _int_field(0, AMOUNT_MINOR_MAX),
     "guest_page": _Field(ScalarType.Str, _is_page_address),
+    "chip_key_ids": _bytes_field(len(KEY_NUMBERS) * KEY_ID_BYTES),
+    **dict.fromkeys(("keyed_wristbands", "keyed_only", "keyed_in_bulk"), _int_field(0, 1)),
+    **dict.fromkeys(("key_generation_sent", "key_generation"), _int_field(FIRST_GENERATION, LAST_GENERATION)),
 }
 """The scalar fields, in the order in which a change writes them.
 

@@ -72,6 +72,13 @@ class VenueConfig:
     """The stated :attr:`large_top_up_minor`, or None for the default. Earlier releases ignore it."""
     guest_page: str | None = None
     """The guest page's public address; None or empty if there is none. Earlier releases ignore it."""
+    chip_key_ids: bytes | None = None
+    keyed_wristbands: int | None = None
+    keyed_only: int | None = None
+    keyed_in_bulk: int | None = None
+    key_generation_sent: int | None = None
+    key_generation: int | None = None
+    """See :class:`~mesh.views.membership.chip_keys.KeySettings` for these six. Earlier releases ignore them."""
 
     @property
     def has_access_codes(self) -> bool:

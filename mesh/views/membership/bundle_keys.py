@@ -1,4 +1,4 @@
-"""The distribution and rotation of shared keys: the bundle key for courier phones, and the MAC key for small chips.
+"""The distribution and rotation of shared keys: the bundle key for courier phones, and the wristbands' keys.
 
 A manager publishes a key as one sealed *box* per device. Entries that a revocation cuts off are ignored.
 
@@ -49,6 +49,11 @@ class BundleKeysView:
         except PeerError:
             return
         self._entries[_EntryRef(log_id, seq, entry_id)] = (sealed.name, dict(sealed.boxes))
+
+    @property
+    def entry_count(self) -> int:
+        """The number of entries so far. It changes whenever a box may have arrived."""
+        return len(self._entries)
 
     def current(self) -> KeyName | None:
         """Return the key for new data, or None if there is no unexposed key."""

@@ -9,7 +9,7 @@ from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
 from mesh.core.tables import Table, Tables
 
-KEY_KINDS: Final = frozenset({Kind.REVOCATION, Kind.DEVICE, Kind.BUNDLE_KEY, Kind.CARD_KEY})
+KEY_KINDS: Final = frozenset({Kind.REVOCATION, Kind.DEVICE, Kind.BUNDLE_KEY, Kind.CARD_KEY, Kind.CHIP_KEY})
 """Kinds that a revoked device may safely read: any keys in them are encrypted for individual devices."""
 DECISION_KINDS: Final = frozenset({Kind.CASE_DECISION, Kind.CASE_RULING, Kind.TOP_UP_CREDIT})
 URGENT_KINDS: Final = DECISION_KINDS | {Kind.REVOCATION, Kind.FORK_PROOF, Kind.DOUBLE_SPEND, Kind.SUCCESSION}
