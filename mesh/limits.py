@@ -459,3 +459,11 @@ PAYEE_NAME_CHARS_MAX: Final = 70
 """The limit in a SEPA credit transfer."""
 PAYEE_ADDRESS_CHARS_MAX: Final = 140
 SEALED_CLAIM_BYTES_MAX: Final = 1024
+CLAIMS_PER_REQUEST_MAX: Final = 400
+"""Claims that the office fetches or erases at once. Their ids fit in `GUEST_REQUEST_BYTES_MAX`."""
+CLAIMS_PER_WRISTBAND_MAX: Final = 5
+"""Open claims on the guest page. A further one replaces the newest, and is marked as contested."""
+GUEST_REQUEST_BYTES_MAX: Final = 16 * 1024
+GUEST_CONNECTIONS_MAX: Final = 256
+GUEST_CLIENTS_MAX: Final = 100_000
+"""Clients whose failed attempts the guest page remembers."""
