@@ -76,6 +76,8 @@ class Kind(IntEnum):
     """The statement of a manager, or of the device that asked, that an approval will not be used; control lane."""
     ADJUSTMENT = 35
     """The top-up that the next tap corrects, or the reason for a credit without a receipt; money lane."""
+    CARD_REFUND = 36
+    """The refund to a bank card after the void of a top-up: that it is due, or its outcome; money lane."""
     CASE_RULING = 38
     """A CASE_DECISION that exempts the guest's own taps on a disputed branch; control lane."""
     TOP_UP_CREDIT = 39

@@ -10,12 +10,12 @@ from mesh.entries.sale import derive_tap_id
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
-from reader.payments.top_up_voids import card_refund_after
+from reader.payments.top_up_voids import card_refund_after, refund_order
 
 
 def partial_after_commit(saved: SavedOrder | None, intent: Intent) -> SavedOrder | None:
     if (refund := card_refund_after(intent)) is not None:
-        return SavedOrder(refund)
+        return SavedOrder(refund_order(refund))
     if intent.order is None:
         if saved is None or not belongs_to(saved, intent):
             return saved

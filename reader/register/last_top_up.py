@@ -6,7 +6,7 @@ rest (:mod:`reader.payments.top_up_voids`).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, pairwise, takewhile
 from typing import NamedTuple
@@ -21,7 +21,7 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.entries.till import decode_till
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, is_parent, record_hash
 from mesh.messages import _
 from mesh.shell.devices.device import Device
 from mesh.views.wristbands.caps import ZERO_TOTALS, TillCap
@@ -48,19 +48,34 @@ class _Tap(NamedTuple):
 
 def find_last_top_up(entries: Iterable[Entry]) -> LastTopUp | None:
     """Find the latest top-up that was not aborted, in money entries given newest first."""
-    aborted, corrections, is_counted = set[bytes](), dict[bytes, _Tap](), False
+    aborted, corrections, syncs, is_counted = dict[bytes, bytes](), dict[bytes, _Tap](), list[TapBody](), False
     for (entry, previous), (_previous, before) in pairwise(pairwise(chain(entries, [None, None]))):
         assert entry is not None
         if entry.kind == Kind.ABORT:
-            aborted.add(decode_abort(entry.body).tap_id)
+            abort = decode_abort(entry.body)
+            aborted[abort.tap_id] = abort.written_hash
         elif entry.kind == Kind.TILL:
             is_counted |= decode_till(entry.body).closing is not None
         elif entry.kind == Kind.TAP and (tap := _read_tap(entry, previous, before)).body.tap_id not in aborted:
             if tap.adjustment.top_up:
                 corrections[tap.body.tap_id] = tap  # A restored register may sign a tap again.
+            elif tap.body.operation is Operation.REISSUE:
+                syncs.insert(0, tap.body)
             elif tap.body.operation in TOP_UPS and tap.body.amount_minor:
-                return LastTopUp(_apply(corrections.values(), tap, entry.time_ms), entry.log_id, is_counted)
+                top_up = _apply(corrections.values(), tap, entry.time_ms)
+                record = _follow_syncs(top_up.record, syncs, aborted.values())
+                return LastTopUp(replace(top_up, record=record), entry.log_id, is_counted)
     return None
+
+
+def _follow_syncs(record: WristbandRecord, syncs: Iterable[TapBody], aborted: Container[bytes]) -> WristbandRecord:
+    """Follow the balance syncs that only undid a cancelled tap of this register, given oldest first."""
+    for sync in syncs:
+        read, written = sync.witness[:RECORD_BYTES], decode_record(sync.written[:RECORD_BYTES])
+        follows_abort = bool(read) and record_hash(read) in aborted
+        if follows_abort and is_parent(decode_record(read).parent, record_hash(record.encode())):
+            record = written if written.balance == record.balance else record
+    return record
 
 
 def _read_tap(entry: Entry, previous: Entry | None, before: Entry | None) -> _Tap:

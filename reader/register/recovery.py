@@ -9,16 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 import trio
 
 from mesh.core.chain import EntryBatch, Fields, Genesis
-from mesh.core.kinds import Kind, Lane, Operation
-from mesh.entries.fields import BODY, KIND, LOG_ID, SEQ, TIME_MS
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.core.kinds import Kind, Lane
+from mesh.entries.card_refund import decode_card_refund
+from mesh.entries.fields import BODY, KIND
 from mesh.entries.sale import RECEIPT_SKIP_BLOCK, RECEIPT_SKIP_MIN, decode_sale
-from mesh.entries.supplement import decode_supplement
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.errors import PeerError
 from mesh.messages import _, sentences
@@ -41,19 +40,7 @@ _SETTLE_S: Final = 0.5
 """Entries return in many batches. Staff are told once they pause for this long."""
 _WARNING_S: Final = 15.0
 _INCOMPLETE: Final = _("Until it has synced, it cannot refund earlier receipts, and its totals may be too low.")
-_CHECK_REFUND: Final = _(
-    "Check on the card terminal that the last voided top-up, {amount}, was refunded. If not, refund it there."
-)
 _RECONNECT: Final = _("Connect it to the other devices.")
-
-
-class _Transaction(NamedTuple):
-    """A tap or a sale. They sort by time."""
-
-    time_ms: int = 0
-    log_id: bytes = b""
-    seq: int = 0
-    payout_minor: int = 0
 
 
 class RegisterRecovery:
@@ -63,9 +50,7 @@ class RegisterRecovery:
         self._device, self._history = device, device.history
         self._highest = last_receipt
         self._sales, self._taps, self._aborted_taps = set[bytes](), set[bytes](), set[bytes]()
-        self._paid_by_card = set[tuple[bytes, int]]()
-        """The log id and seq of each entry whose supplement names a bank card."""
-        self._latest = _Transaction()
+        self._finished_refunds = set[bytes]()
         self._has_skipped = self._is_unapplied = False
         self._changed = trio.Event()
 
@@ -81,7 +66,7 @@ class RegisterRecovery:
         if not self._is_unapplied:
             return None
         self._is_unapplied = False
-        return ReturnedEntries(self._sales, self._taps, self._aborted_taps)
+        return ReturnedEntries(self._sales, self._taps, self._aborted_taps, self._finished_refunds)
 
     def alerts(self) -> list[Alert]:
         if not (self._has_skipped or self._history.is_incomplete):
@@ -117,20 +102,15 @@ class RegisterRecovery:
     def _read(self, entries: Iterable[Fields]) -> None:
         for entry in entries:
             kind, body = entry[KIND], entry[BODY]
-            position = entry[TIME_MS], entry[LOG_ID], entry[SEQ]
             with suppress(PeerError):
                 if kind == Kind.SALE:
                     sale = decode_sale(body)
                     self._sales.add(sale.nonce)
                     self._highest = max(self._highest, sale.number if sale.number <= _SKIPPABLE_MAX else 0)
-                    self._latest = max(self._latest, _Transaction(*position))
                 elif kind == Kind.TAP:
-                    tap = decode_tap(body)
-                    self._taps.add(tap.tap_id)
-                    payout_minor = tap.amount_minor if tap.operation is Operation.PAYOUT else 0
-                    self._latest = max(self._latest, _Transaction(*position, payout_minor))
-                elif kind == Kind.SUPPLEMENT and decode_supplement(body).method is PaymentMethod.CARD:
-                    self._paid_by_card.add((entry[LOG_ID], entry[SEQ] + 1))
+                    self._taps.add(decode_tap(body).tap_id)
+                elif kind == Kind.CARD_REFUND and not (refund := decode_card_refund(body)).is_due:
+                    self._finished_refunds.add(refund.void)
                 elif kind == Kind.ABORT:
                     self._aborted_taps.add(decode_abort(body).tap_id)
 
@@ -155,14 +135,7 @@ class RegisterRecovery:
             "This register has lost records, probably in a restore. Its receipts continue from {receipt}. Sales and "
             "refunds that had not synced may be missing."
         ).format(receipt=self._device.certificate.receipt_id(self.receipt_floor() + 1))
-        return sentences(lost, _INCOMPLETE if self._history.is_incomplete else self._refund_reminder())
-
-    def _refund_reminder(self) -> str:
-        """The card refund after a void has no entry. It blocks other orders, so only the last one can be open."""
-        latest, config = self._latest, self._device.venue.document()
-        if config is None or not latest.payout_minor or (latest.log_id, latest.seq) not in self._paid_by_card:
-            return ""
-        return _CHECK_REFUND.format(amount=config.currency.format(latest.payout_minor))
+        return sentences(lost, _INCOMPLETE if self._history.is_incomplete else "")
 
     def _reply(self) -> RegisterReply:
         is_incomplete = self._history.is_incomplete

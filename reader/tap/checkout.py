@@ -17,7 +17,7 @@ Actions run one at a time, in order. The effects of a response join the end of t
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
@@ -26,6 +26,8 @@ from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
 from mesh.entries.aborted_credit import encode_aborted_credit
+from mesh.entries.card_refund import CardRefund, RefundState
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.transaction import CREDITS
@@ -35,6 +37,7 @@ from reader.card import record_of, seal
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder
+from reader.payments.handler import Pay
 from reader.payments.split import partial_after_abort, partial_after_commit
 from reader.payments.top_up_voids import card_refund_after
 from reader.tap import events
@@ -43,7 +46,7 @@ from reader.tap.events import TapNotice
 from reader.tap.machine import TapContext, TapState, handle, has_timed_out, is_confirmed_by_tap, start
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
-from reader.tap.recovery import ReturnedEntries, apply_returned_entries
+from reader.tap.recovery import ReturnedEntries, apply_returned_entries, ask_about_card_refund, is_at_rest
 from reader.tap.state import order_notice
 from reader.tap.torn_credits import find_credit_of_replaced
 from reader.tap.venue_views import inspect_wristband
@@ -55,12 +58,19 @@ def intent_transaction(opened: OpenIntent) -> JournalTransaction:
     return JournalTransaction((), ((opened.intent.tap_id, opened.encode()),), events.IntentDurable(opened))
 
 
-def commit_transaction(opened: OpenIntent, receipt: int, saved: SavedOrder | None = None) -> JournalTransaction:
-    """Append the TAP entry and, if it settles the order, the SALE entry with this receipt number."""
+def commit_transaction(
+    opened: OpenIntent, receipt: int, saved: SavedOrder | None = None, put_back: CardRefund | None = None
+) -> JournalTransaction:
+    """Append the TAP entry and, if it settles the order, the SALE entry with this receipt number.
+
+    `put_back` is the outcome of the refund to a bank card that this top-up replaces.
+    """
     intent, committed = opened.intent, replace(opened, committed=True)
     entries, after = _drafts(Kind.TAP, intent.tap_body(), intent.supplement), partial_after_commit(saved, intent)
     if intent.adjustment is not None:
         entries.insert(0, EntryDraft(Lane.MONEY, Kind.ADJUSTMENT, intent.adjustment.encode()))
+    if (refund := put_back or card_refund_after(intent)) is not None:
+        entries.insert(0, _card_refund_draft(refund))
     order = intent.order_after
     if order is not None and order.is_settled:
         entries += _sale_drafts(order, receipt)
@@ -95,6 +105,10 @@ def ledger_refund_transaction(order: CheckoutOrder, torn_voids: Sequence[Intent]
         entries += _sale_drafts(order, receipt)
     row = (SAVED_ORDER_KEY, SavedOrder(order).encode())
     return JournalTransaction(tuple(entries), (row, *((void.tap_id, None) for void in torn_voids)), None)
+
+
+def _card_refund_draft(refund: CardRefund) -> EntryDraft:
+    return EntryDraft(Lane.MONEY, Kind.CARD_REFUND, refund.encode())
 
 
 def _sale_drafts(order: CheckoutOrder, receipt: int) -> list[EntryDraft]:
@@ -158,16 +172,38 @@ class Checkout:
         self._current_action: CheckoutAction | None = None
         self._card_refunds = set[int]()
         """The sequence numbers of the card terminal requests that were refunds."""
+        self._seen_orders = set[bytes]()
+        """The nonces of the card refunds and card top-ups that staff have seen since start-up."""
 
     def handle(self, event: events.Event) -> None:
         """Apply an event and queue its effects. Raise `UnexpectedTapEvent` if the phase does not allow it."""
         if isinstance(event, events.WristbandRead) and is_confirmed_by_tap(self.machine, self._now_us()):
             self.handle(events.CardCharged())
         before = self.machine
+        if before.partial is not None and before.partial.order.top_up is not None:
+            self._seen_orders.add(before.partial.order.nonce)
+        if isinstance(event, Pay) and event.method is PaymentMethod.CARD and self._ask_about_card_refund(()):
+            return
         self.machine, effects = handle(before, event, self.context())
         self.pending += effects
         self._release_abandoned_approvals()
         self.on_step(before, event)
+
+    def _ask_about_card_refund(self, skipped: Container[bytes]) -> bool:
+        """Ask about a refund that is still due, between orders. Return False if there is none."""
+        if not is_at_rest(self.machine) or not self._identity.roles:
+            return False
+        due = self._venue.card_refunds_due(self._identity.certificate.serial)
+        self.machine, effects = ask_about_card_refund(self.machine, (one for one in due if one.void not in skipped))
+        self.pending += effects
+        return bool(effects)
+
+    def _refund_put_back_by(self, intent: Intent) -> CardRefund | None:
+        if intent.order is None or not intent.is_paid_by_card:
+            return None
+        with self._venue.locked():
+            due = self._venue.card_refunds_due(self._identity.certificate.serial)
+        return next((replace(one, state=RefundState.PUT_BACK) for one in due if one.void == intent.order.nonce), None)
 
     def _release_abandoned_approvals(self) -> None:
         self.pending += map(events.ReleaseApproval, self._approvals.take_abandoned(self.machine))
@@ -191,7 +227,7 @@ class Checkout:
         return events.WristbandRead(presented, began_us)
 
     def tick(self) -> None:
-        """Poll the online check, the order timeout and torn credits. Call this regularly while nothing is pending."""
+        """Poll the online check, the timeout, torn credits and card refunds. Call it while nothing is pending."""
         phase = self.machine.phase
         if not isinstance(phase, Armed | Idle):
             return
@@ -202,6 +238,8 @@ class Checkout:
             self.handle(events.OrderTimedOut())
         elif (intent := find_credit_of_replaced(self.machine, self._standing_after)) is not None:
             self.handle(events.WristbandReplaced(intent))
+        else:
+            self._ask_about_card_refund(self._seen_orders)
 
     def on_terminal_result(self, result: events.TerminalResult, request: int) -> None:
         """Handle the card terminal's result for a request, however late it arrives."""
@@ -249,20 +287,14 @@ class Checkout:
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
                 self._approvals.on_committed(intent.tap_id)
                 self._number_receipt(intent.order_after)
-                return commit_transaction(replace(opened, intent=intent), self._receipt, self.machine.partial)
+                put_back = self._refund_put_back_by(intent)
+                return commit_transaction(replace(opened, intent=intent), self._receipt, self.machine.partial, put_back)
             case events.AbortEntry(intent=intent):
                 return abort_transaction(intent, self.machine.partial)
-            case events.RecordSale(order=order) | events.RefundInLedger(order=order):
-                self._number_receipt(order)
-                return (
-                    ledger_refund_transaction(order, effect.torn_voids, self._receipt)
-                    if isinstance(effect, events.RefundInLedger)
-                    else sale_transaction(order, self._receipt)
-                )
+            case events.RecordSale() | events.RefundInLedger() | events.RecordCardRefund() | events.AbortOrder():
+                return self._end_order(effect)
             case events.SaveOrder(saved=saved):
                 return JournalTransaction((), ((SAVED_ORDER_KEY, None if saved is None else saved.encode()),), None)
-            case events.AbortOrder(order=order, torn_voids=torn_voids):
-                return abort_order_transaction(order, torn_voids)
             case events.Show(screen=events.OrderSettled() as settled):
                 return events.Show(replace(settled, receipt=self._receipt))
             case events.DropIntent(tap_id=tap_id):
@@ -271,6 +303,18 @@ class Checkout:
                 return JournalTransaction(self._check_drafts(effect), (), None)
             case _:
                 return effect
+
+    def _end_order(
+        self, effect: events.RecordSale | events.RefundInLedger | events.RecordCardRefund | events.AbortOrder
+    ) -> JournalTransaction:
+        if isinstance(effect, events.RecordCardRefund):
+            return JournalTransaction((_card_refund_draft(effect.refund),), ((SAVED_ORDER_KEY, None),), None)
+        if isinstance(effect, events.AbortOrder):
+            return abort_order_transaction(effect.order, effect.torn_voids)
+        self._number_receipt(effect.order)
+        if isinstance(effect, events.RefundInLedger):
+            return ledger_refund_transaction(effect.order, effect.torn_voids, self._receipt)
+        return sale_transaction(effect.order, self._receipt)
 
     def _number_receipt(self, order: CheckoutOrder | None) -> None:
         if order is not None and order.is_settled:

@@ -10,6 +10,7 @@ from mesh.core.approval import Approval
 from mesh.core.cash_rounding import round_cash
 from mesh.core.kinds import Operation
 from mesh.core.offline_limits import Limit
+from mesh.entries.card_refund import CardRefund
 from mesh.entries.payment_methods import PaymentMethod
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.operations import OperationInfo
@@ -375,6 +376,13 @@ class RecordSale:
 
 
 @dataclass(frozen=True, slots=True)
+class RecordCardRefund:
+    """Append the CARD_REFUND entry of a refund that was made, and delete its saved order."""
+
+    refund: CardRefund
+
+
+@dataclass(frozen=True, slots=True)
 class SaveOrder:
     """Store the partially paid order, or delete it if `saved` is None."""
 
@@ -416,5 +424,5 @@ class Show:
 
 _TapEffect: TypeAlias = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
 _CheckEffect: TypeAlias = RequestOnlineCheck | ReleaseApproval
-_OrderEffect: TypeAlias = RecordSale | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
+_OrderEffect: TypeAlias = RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
 Effect: TypeAlias = _TapEffect | _CheckEffect | _OrderEffect | Show

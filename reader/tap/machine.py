@@ -44,7 +44,7 @@ from reader.orders.operations import CREDIT, TOP_UP_VOID, Handover
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
-from reader.payments.top_up_voids import card_refund_after
+from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import tap_supplement, with_charge_status
 from reader.tap import approvals, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
@@ -395,7 +395,7 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
     if intent.is_partial_payment:
         return payment_flow.on_partial_tap_committed(state, phase, context)
     if (refund := card_refund_after(intent)) is not None:
-        return payment_flow.await_card_refund(state, phase, refund, context)
+        return payment_flow.await_card_refund(state, phase, refund_order(refund), context)
     state, armed = payment_flow.on_final_tap_committed(state, phase)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
     green = Green(intent, record_of(intent.written).balance, elapsed_ms, already_paid=False)

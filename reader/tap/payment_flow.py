@@ -40,7 +40,7 @@ from reader.payments.handler import (
     PendingPayment,
 )
 from reader.payments.table import HANDLERS
-from reader.payments.top_up_voids import CARD_REFUND_DUE
+from reader.payments.top_up_voids import CARD_REFUND_DUE, as_refunded
 from reader.tap import events, phases, spent_vouchers
 from reader.tap.events import Amber, SaveOrder, Show, TapNotice
 from reader.tap.phases import Aborting, Armed, AwaitingTerminal, Committing, ConfirmingCharge, Idle, Unfinished
@@ -309,9 +309,10 @@ def _on_terminal_result(state: TapState, result: events.TerminalResult, context:
     basket, request, order = state.phase.basket, state.phase.request, state.phase.basket.order
     assert order is not None, "every card payment has an order"
     match result:
-        case events.CardCharged() if order.is_card_refund:
+        case events.CardCharged(reference=reference) if order.is_card_refund:
             state = replace(state, phase=Idle(), partial=None, last_charged_request=request)
-            return state, (SaveOrder(None), Show(order_notice(TapNotice.TOP_UP_REFUNDED, basket)))
+            record = events.RecordCardRefund(as_refunded(order, reference))
+            return state, (record, Show(order_notice(TapNotice.TOP_UP_REFUNDED, basket)))
         case events.CardCharged(reference=reference):
             payment = OrderPayment(PaymentMethod.CARD, order.due_minor, reference)
             return _add_payment(replace(state, last_charged_request=request), order, payment, context)

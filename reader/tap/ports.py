@@ -11,6 +11,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
+from mesh.entries.card_refund import CardRefund
 from mesh.entries.wristband_record import WristbandRecord
 from mesh.ports import StatementSigner
 from mesh.replication.trust import TrustView
@@ -103,6 +104,10 @@ class TapVenue(Protocol):
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         """Return the redemptions of the voucher with these ASCII digits, oldest first."""
+        ...
+
+    def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
+        """Return the refunds to bank cards for which the till with this serial has recorded no outcome."""
         ...
 
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:

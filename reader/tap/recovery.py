@@ -1,4 +1,4 @@
-"""The transition for a register that finds that it has lost entries, or gets them back from its peers.
+"""Transitions for a register that finds that it has lost entries, or gets them back from its peers.
 
 Its store was restored to an earlier moment. An order or a torn tap that was open then may have been finished since, and
 a sale that looks refundable may have been refunded.
@@ -6,14 +6,18 @@ a sale that looks refundable may have been refunded.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from typing import Final
 
+from mesh.entries.card_refund import CardRefund
 from mesh.messages import _
 from reader.orders.intent import Basket
 from reader.orders.saved_order import SavedOrder
+from reader.payments.top_up_voids import refund_order
 from reader.tap import events
+from reader.tap.payment_flow import restore_order
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, ConfirmingServed, Idle, Unfinished
 from reader.tap.state import TapState, Transition
 
@@ -31,10 +35,12 @@ class ReturnedEntries:
     """By nonce."""
     taps: AbstractSet[bytes] = frozenset()
     aborted_taps: AbstractSet[bytes] = frozenset()
+    finished_refunds: AbstractSet[bytes] = frozenset()
+    """The voids of top-ups whose refund to a bank card has an outcome."""
 
     def finishes(self, saved: SavedOrder) -> bool:
         order = saved.order
-        if order.top_up is not None and order.tap_id in self.taps:
+        if order.top_up is not None and (order.tap_id in self.taps or order.nonce in self.finished_refunds):
             return True
         references = {payment.reference for payment in order.payments}
         return not order.is_settled and (order.nonce in self.sales or not references.isdisjoint(self.aborted_taps))
@@ -61,3 +67,18 @@ def apply_returned_entries(state: TapState, returned: ReturnedEntries) -> Transi
             pass
     intents = tuple(opened for opened in state.open_intents if opened.intent.tap_id not in finished)
     return replace(state, phase=phase, open_intents=intents, partial=saved), tuple(effects)
+
+
+def is_at_rest(state: TapState) -> bool:
+    """Return True if no order is open, and staff have seen the result of every tap."""
+    phase = state.phase
+    return isinstance(phase, Idle) and phase.unpaid is None and state.partial is None and not state.committed_intents
+
+
+def ask_about_card_refund(state: TapState, due: Iterable[CardRefund]) -> Transition:
+    """Ask staff whether the first of these refunds was made. Skip one that a torn top-up may have put back."""
+    torn = {intent.order.nonce for intent in state.torn_intents if intent.order is not None}
+    if (refund := next((refund for refund in due if refund.void not in torn), None)) is None:
+        return state, ()
+    state, effects = restore_order(replace(state, partial=SavedOrder(refund_order(refund))))
+    return state, (events.SaveOrder(state.partial), *effects)

@@ -13,6 +13,7 @@ from mesh.core.chain import EntryBatch
 from mesh.core.chip_keys import ChipKeys
 from mesh.core.currency import Currency
 from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
+from mesh.entries.card_refund import CardRefund
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
 from mesh.messages import _, join_with_word
@@ -90,6 +91,9 @@ class VenueViews:
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._views.vouchers.uses(number)
 
+    def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
+        return [due.refund for due in self._views.card_refunds.due(serial)]
+
     def _revoked_writers(self, writer: bytes) -> list[str]:
         """Return the names of revoked devices that may have written a record with this writer id."""
         revocations, devices = self._views.trust.revocations, self._views.devices
@@ -112,7 +116,7 @@ class VenueViews:
             account_minor=account_minor,
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
-            unsettled_top_ups_minor=unsettled_top_ups(cards, card, is_settled),
+            unsettled_top_ups=partial(unsettled_top_ups, cards, card, is_settled),
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)

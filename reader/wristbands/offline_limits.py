@@ -22,7 +22,7 @@ The offline counters are part of the signed wristband record. These rules apply,
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
@@ -76,8 +76,8 @@ class SettlementStatus:
     """The request that `response` and `check_state` belong to."""
     next_attempt: int = 0
     """The `attempt` for a new request."""
-    unsettled_top_ups_minor: int | None = None
-    """The account's unsettled top-ups less its unsettled voids; None if they were not looked up."""
+    unsettled_top_ups: Callable[[], int | None] = field(default=lambda: None, compare=False, repr=False)
+    """Looks up the account's unsettled top-ups less its unsettled voids, which only payouts and voids need."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""
@@ -158,7 +158,7 @@ def limit_blocking_debit(
     """Apply rules 3 to 6 to a debit that would write `record`."""
     limit = exceeded_limit(record, limits, settlement.recent_taps)
     if limit is None:
-        voided_minor = max(0, -(settlement.unsettled_top_ups_minor or 0)) if is_cash else 0
+        voided_minor = max(0, -(settlement.unsettled_top_ups() or 0)) if is_cash else 0
         limit = _exceeded_account_limit(voided_minor + amount_minor, settlement, limits)
     balance_minor = record.balance + amount_minor
     if limit is None and exceeds_account(amount_minor, balance_minor, settlement, limits, is_cash=is_cash):
@@ -168,7 +168,7 @@ def limit_blocking_debit(
 
 def may_void_offline(amount_minor: int, settlement: SettlementStatus) -> bool:
     """Apply rule 6. The void must fit into the known account, and into its unsettled top-ups."""
-    bounds = settlement.available_minor, settlement.unsettled_top_ups_minor
+    bounds = settlement.available_minor, settlement.unsettled_top_ups()
     is_covered = all(bound is None or amount_minor <= bound for bound in bounds)
     return is_covered and not (settlement.settled or settlement.is_blocked_elsewhere)
 

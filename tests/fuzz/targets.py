@@ -76,6 +76,7 @@ from mesh.core.online_check import (
 from mesh.core.succession import sign_succession, verify_succession
 from mesh.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.entries.adjustment import Adjustment, decode_adjustment
+from mesh.entries.card_refund import CardRefund, RefundState, decode_card_refund
 from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.entries.clocks import ClockOffset, decode_clocks, encode_clocks
 from mesh.entries.confirmation import decode_confirmation, encode_confirmation
@@ -319,6 +320,11 @@ PLAIN: Final = {
         lambda data: decode_adjustment(data).encode(),
         (Adjustment(bytes(16), 5000).encode(), Adjustment(reason=3).encode()),
         bytes_max=48,
+    ),
+    "card refund": Target(
+        lambda data: decode_card_refund(data).encode(),
+        tuple(CardRefund(bytes(16), state, 3000, 7, b"77").encode() for state in RefundState),
+        bytes_max=64,
     ),
     "top-up credit": Target(
         lambda data: decode_top_up_credit(data).encode(),

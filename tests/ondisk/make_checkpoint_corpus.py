@@ -20,6 +20,7 @@ from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.entries.aborted_credit import encode_aborted_credit
 from mesh.entries.adjustment import Adjustment, CreditReason
+from mesh.entries.card_refund import CardRefund, RefundState
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.confirmation import encode_confirmation
 from mesh.entries.payment_methods import PaymentMethod
@@ -160,7 +161,15 @@ def chip_keys():
     return [as_history(VENUE, [LogWriter(TILL), office])]
 
 
-SOURCES = (released_events, wristband_histories, nights, incidents, adjustments, chip_keys)
+def card_refunds():
+    """Return a till's refund to a card that was made, and one that is still due."""
+    till = LogWriter(TILL)
+    for void, state in ((1, RefundState.DUE), (1, RefundState.REFUNDED), (2, RefundState.DUE)):
+        till.append(Kind.CARD_REFUND, CardRefund(void.to_bytes(16), state, 3000, 7, b"77").encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), till])]
+
+
+SOURCES = (released_events, wristband_histories, nights, incidents, adjustments, card_refunds, chip_keys)
 
 if __name__ == "__main__":
     for source in SOURCES:

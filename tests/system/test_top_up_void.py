@@ -46,7 +46,7 @@ def correct_cash_top_up(till):
     assert "already EUR 50.00" in refusal(till, "correct topup 50")
 
 
-def void_card_top_up(till):
+def void_card_top_up(till, ledger):
     for line, notice in (("topup 30", "armed"), ("card", "ask_terminal"), ("charged", "top_up_paid")):
         until_notice(till, line, notice)
     till.present()
@@ -54,6 +54,7 @@ def void_card_top_up(till):
     assert "another top-up of EUR 5.00" in refusal(till, "correct topup 35")
     until_notice(till, "void", "card_refund_due")
     assert "then count" in refusal(till, "count 50")
+    eventually(lambda: "Card refunds still due" in run_ok(SETTLEMENT, "show", "--dir", ledger))
     until_notice(till, "card", "ask_terminal")
     assert until_notice(till, "charged", "top_up_refunded")["amount_minor"] == 3000
     assert "already voided" in refusal(till, "void")
@@ -69,7 +70,7 @@ def test_voids_and_credits_reach_the_ledger(tmp_path, stack):
     till.start(peer_option(gate), "--card-terminal", "by hand")
     bar.start(peer_option(gate))
     correct_cash_top_up(till)
-    void_card_top_up(till)
+    void_card_top_up(till, ledger)
     till.present()
     assert till.request("refund 5.01", "green", "red")["reason"] == "over_till_cap"
     assert till.request("refund 5 goodwill", "green", "red")["balance_minor"] == 5500
@@ -93,6 +94,7 @@ def test_voids_and_credits_reach_the_ledger(tmp_path, stack):
         ("top_up_void", None, 2, 48_000),
         ("credit", "goodwill", 1, 500),
     ]
+    assert takings["card_refunds_due"] == []
     for command in ("takings", "show"):
         text = " ".join(run_ok(SETTLEMENT, command, "--dir", ledger).split())
         assert "Entrance 2 480.00" in text and "Entrance: Goodwill 1 5.00" in text

@@ -37,7 +37,7 @@ from mesh.views.register.replay import replay_days
 from mesh.views.sales.journal import Journal, JournalRecord
 from mesh.views.sales.log_order import RegisterLog, money_logs, money_logs_by_id
 
-_POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT, Kind.ADJUSTMENT})
+_POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT, Kind.ADJUSTMENT, Kind.CARD_REFUND})
 _VALIDATED_ON_ARRIVAL: Final = frozenset({Kind.TAP, Kind.SALE})
 _PAGE_ENTRIES: Final = 2000
 

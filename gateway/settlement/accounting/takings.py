@@ -169,6 +169,13 @@ class TakingsReport:
                 totals[register.serial, number] += total
         return dict(totals)
 
+    def card_refunds_due(self) -> dict[int, int]:
+        """Return the amounts that tills still have to refund to bank cards for voided top-ups, by serial."""
+        due = Counter[int]()
+        for register, day, _ in self.shifts:
+            due[register.serial] += day.card_refunds_due_minor
+        return dict(+due)
+
     def adjustments(self) -> list[tuple[DeviceCertificate, AdjustmentGroup, SalesTotal]]:
         """Return the voids of top-ups and the credits without a receipt, by device, cashier and reason."""
         totals: defaultdict[tuple[int, AdjustmentGroup], SalesTotal] = defaultdict(SalesTotal)

@@ -105,7 +105,9 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
         else:
             credit_rows.append((f"{who}: {CREDIT_LABELS[reason]}", figures))
     table = partial(format_amounts, money=money, counts=["Number"])
+    due_rows = [(labels[serial], {"Amount": minor}) for serial, minor in report.card_refunds_due().items()]
     return join_sections(
+        format_section("Card refunds still due for voided top-ups", format_amounts("Till", due_rows, money)),
         format_section("Voided top-ups, already deducted from the top-ups", table("Till and cashier", void_rows)),
         format_section("Credits without receipt", table("Till, cashier and reason", credit_rows)),
     )
@@ -175,6 +177,9 @@ def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str,
         "adjustments": [
             describe(device.serial) | _adjustment_fields(group, total, names)
             for device, group, total in report.adjustments()
+        ],
+        "card_refunds_due": [
+            describe(serial) | {"amount_minor": minor} for serial, minor in report.card_refunds_due().items()
         ],
         "products": [{"product": name} | asdict(total) for name, total in sorted(products.by_name.items())],
         "rates": [

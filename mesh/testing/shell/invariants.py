@@ -25,6 +25,7 @@ from typing import Final
 from mesh.core.entry import Position, decode_entry, entry_id
 from mesh.core.kinds import Kind, Operation
 from mesh.core.online_check import CheckRequest
+from mesh.entries.card_refund import CardRefund
 from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
@@ -177,6 +178,9 @@ class MonitoredVenue:
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
         return self._inner.account_of(presented)
+
+    def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
+        return self._inner.card_refunds_due(serial)
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._inner.voucher_uses(number)

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Kind
+from mesh.entries.card_refund import RefundState, decode_card_refund
+from mesh.errors import PeerError
 from mesh.views.cutoff.history import CLOCK_TOLERANCE_MS, DeviceHistory, HistoryEntry, LogHistory
 from mesh.views.cutoff.plan import CutoffPosition
 
@@ -53,7 +55,16 @@ def _is_listed(log: LogHistory, entry: HistoryEntry, *, has_money: bool) -> bool
     """Return False for entries that are committed with the next one, and so are no place for a cutoff."""
     if entry.kind in {Kind.GENESIS, Kind.ADJUSTMENT, Kind.SUPPLEMENT, Kind.CLOSE}:
         return False
+    if entry.kind == Kind.CARD_REFUND:
+        return _is_refunded(entry)
     return log.is_money or not has_money or entry.kind == Kind.END
+
+
+def _is_refunded(entry: HistoryEntry) -> bool:
+    try:
+        return decode_card_refund(entry.body).state is RefundState.REFUNDED
+    except PeerError:
+        return False
 
 
 def _follows(log: LogHistory, earlier: LogHistory) -> bool:

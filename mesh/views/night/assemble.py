@@ -9,6 +9,7 @@ from mesh.core.currency import Currency
 from mesh.entries.night_mark import SignOffType
 from mesh.views.night.backlogs import backlogs_section
 from mesh.views.night.bars import BarDescription, unsettled_problems
+from mesh.views.night.card_refunds import card_refund_problems
 from mesh.views.night.cases import cases_section
 from mesh.views.night.completeness import measure_nights
 from mesh.views.night.faults import LocalState, fault_problems
@@ -77,6 +78,7 @@ def night_report(
         *filter(None, (bar.problem() for bar in described)),
         *unsettled_problems(bars),
         *(problem for problem in money.problems if not (is_routine_gap and problem.code == "missing_taps")),
+        *card_refund_problems(views, wording),
         *backlog_problems,
         *verdict.problems(wording, remedies),
     ]

@@ -140,6 +140,8 @@ class BusinessDay:
     card_top_ups_minor: int = 0
     adjustments: defaultdict[AdjustmentGroup, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
     """Their numbers and positive amounts. All amounts of top-ups are net of these voids."""
+    card_refunds_due_minor: int = 0
+    """The voids of top-ups by card, less the refunds that followed. Negative if those were for an earlier day."""
     signed_after_restore: bool = False
     """True if the Z report differs only because the register had lost entries (:mod:`mesh.views.register.replay`)."""
     journal: Journal = field(default_factory=Journal, init=False, repr=False, compare=False)
@@ -200,7 +202,7 @@ class BusinessDay:
         """True if there are no receipts and no money to report."""
         drawer = self.drawer
         cash = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor)
-        other = (self.unitemised_minor, self.credits_minor, self.card_top_ups_minor)
+        other = (self.unitemised_minor, self.credits_minor, self.card_top_ups_minor, self.card_refunds_due_minor)
         return not (self.receipts or any(cash) or any(other) or drawer.taken_out or self.adjustments)
 
     def ties_out(self, signed: ClosingTotals | None) -> bool:
@@ -340,6 +342,8 @@ def _add_other(day: BusinessDay, posting: Posting, times: int) -> None:
             day.drawer.top_ups_minor -= debit_minor
         case SalesAccount.TOP_UPS:
             day.card_top_ups_minor -= debit_minor
+        case SalesAccount.CARD_REFUNDS_DUE:
+            day.card_refunds_due_minor -= debit_minor
         case SalesAccount.PAYOUTS:
             day.drawer.paid_out_minor += debit_minor
         case SalesAccount.ROUNDING:

@@ -160,7 +160,9 @@ class _Sections:
             yield from (self._text(_("WITHOUT A RECEIPT")), *rows)
 
     def voids(self) -> Iterator[ReportRow]:
-        if rows := self._amounts((_("Already deducted"), -self.day.adjusted_minor(None))):
+        due_minor = self.day.card_refunds_due_minor
+        refunds = _("Card refunds still due") if due_minor > 0 else _("Earlier card refunds made")
+        if rows := self._amounts((_("Already deducted"), -self.day.adjusted_minor(None)), (refunds, abs(due_minor))):
             yield from (self._text(_("VOIDED TOP-UPS")), *rows)
 
     def cashiers(self) -> Iterator[ReportRow]:
@@ -303,6 +305,7 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
         "credits_minor": day.credits_minor,
         "credits_by_reason": {why.name.lower(): minor for why in CreditReason if (minor := day.adjusted_minor(why))},
         "voided_top_ups_minor": day.adjusted_minor(None),
+        "card_refunds_due_minor": day.card_refunds_due_minor,
         "card_top_ups_minor": day.card_top_ups_minor,
         "tenders": {
             method.name.lower(): {"in_minor": total.in_minor, "back_minor": total.back_minor}

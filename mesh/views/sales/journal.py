@@ -15,6 +15,7 @@ from mesh.core.chain import Fields
 from mesh.core.entry import ENTRY_VERSION, Entry
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.adjustment import Adjustment, decode_adjustment
+from mesh.entries.card_refund import CardRefund, decode_card_refund
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import decode_abort, peek_tap
@@ -87,7 +88,7 @@ class Journal:
         self._adjustment: tuple[bytes, int, Adjustment] | None = None
         """The latest adjustment, likewise."""
         self._seen: set[bytes] = set()
-        """The bodies of taps and the nonces of sales."""
+        """The bodies of taps, the nonces of sales, and the steps of card refunds."""
         self._remember: Callable[[bytes], None] = self._seen.add if deduplicate else lambda key: None
         self._aborted: set[bytes] = set()
         self._unmatched: dict[bytes, _Unmatched] = {}
@@ -114,6 +115,8 @@ class Journal:
             return self._post_sale(body, time_ms, supplement)
         if kind == Kind.TILL:
             return self._post_till(decode_till(body), time_ms, supplement)
+        if kind == Kind.CARD_REFUND:
+            return self._post_card_refund(decode_card_refund(body), time_ms)
         if kind == Kind.SUPPLEMENT:
             self._supplement = log_id, seq + 1, decode_supplement(body)
         elif kind == Kind.ADJUSTMENT:
@@ -180,6 +183,14 @@ class Journal:
                 earlier_minor = self._unposted.get(tap_id, (0,))[0]
                 self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms, night
         return (JournalRecord(self._shift, cashier, time_ms, postings, number, total_minor, is_refund, None, night),)
+
+    def _post_card_refund(self, refund: CardRefund, time_ms: int) -> tuple[JournalRecord, ...]:
+        if (key := refund.void + bytes([refund.is_due])) in self._seen:
+            return ()
+        self._remember(key)
+        sign = 1 if refund.is_due else -1
+        postings = transfer(PaymentMethod.CARD, sign * refund.amount_minor, SalesAccount.CARD_REFUNDS_DUE, sign)
+        return (JournalRecord(self._shift, refund.cashier, time_ms, postings, night=self._night),)
 
     def _post_till(self, till: TillBody, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         self._signed_in = till.cashier

@@ -35,6 +35,8 @@ class SalesAccount(IntEnum):
     """Wristband payments on receipts whose taps are missing or invalid, and which the venue therefore does not owe."""
     TOP_UPS = auto()
     """Credited with top-ups, and debited with their voids."""
+    CARD_REFUNDS_DUE = auto()
+    """Credited when a top-up by bank card is voided, and debited when the guest has the money again."""
     PAYOUTS = auto()
     CASH_MOVEMENTS = auto()
     """Cash that staff put into the drawer or take out of it."""

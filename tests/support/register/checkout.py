@@ -28,6 +28,7 @@ from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, decode_record, key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.replication.trust import TrustView
+from mesh.views.register.card_refunds import CardRefundsView
 from mesh.views.register.vouchers import Redemption, VouchersView
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
@@ -108,6 +109,7 @@ class World:
         )
         self.view = WristbandsView()
         self._vouchers: dict[int, VouchersView] = {}
+        self._card_refunds: dict[int, CardRefundsView] = {}
         self.keys: dict[bytes, list[bytes]] = {}
         self.names: dict[bytes, str] = {}
         self.bank = self.device("bank", Role.READER, Role.TILL)
@@ -119,6 +121,9 @@ class World:
     def vouchers(self, view: WristbandsView) -> VouchersView:
         """Return the vouchers view of the devices that share this wristbands view."""
         return self._vouchers.setdefault(id(view), VouchersView(view.trust))
+
+    def card_refunds(self, view: WristbandsView) -> CardRefundsView:
+        return self._card_refunds.setdefault(id(view), CardRefundsView(view.trust))
 
     def device(self, name: str, *roles: Role) -> EnrolledDevice:
         device = self.venue.device(name, *roles)
@@ -160,6 +165,7 @@ class World:
             view.open_log(log.log_id, parse_genesis(log.entries[0], self.venue.root))
         view.fold(run)
         self.vouchers(view).fold(run)
+        self.card_refunds(view).fold(run)
 
     def round_cash_to(self, increment_minor: int) -> None:
         assert self.terms is not None
@@ -338,7 +344,7 @@ class Counter:
                     self.sales.append(decode_sale(draft.body))
                 elif draft.kind == Kind.SUPPLEMENT:
                     self.supplements.append(decode_supplement(draft.body))
-                elif draft.kind != Kind.ADJUSTMENT:
+                elif draft.kind not in {Kind.ADJUSTMENT, Kind.CARD_REFUND}:
                     (self.taps if draft.kind == Kind.TAP else self.aborts).append(work.intents[0][0])
                 self.log.append(draft.kind, draft.body)
                 self.fold(self.log.head_seq)
@@ -374,6 +380,9 @@ class _FakeVenue:
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
         return mini_statement(presented, self._bar.view, self.name_of, lambda data: decode_record(data).reader.hex())
+
+    def card_refunds_due(self, serial):
+        return [due.refund for due in self._bar.world.card_refunds(self._bar.view).due(serial)]
 
     def voucher_uses(self, number: bytes) -> list[Redemption]:
         return self._bar.world.vouchers(self._bar.view).uses(number)

@@ -9,7 +9,9 @@ import pytest
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
+from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.register.day import business_days
+from mesh.views.register.z_report import ReportHeading, z_report_lines
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel, transient_panel
 from reader.orders.intent import Basket
@@ -215,6 +217,54 @@ def test_cancelled_card_refund_goes_back_on_the_wristband(bar):
     assert restored.partial is None, "a restored till does not put it back again"
 
 
+def void_by_card(till):
+    chip = top_up(till, 3000, by_card=True)
+    correct(till)
+    assert notices(till.hold(chip)) == [CARD_REFUND_DUE]
+    assert day(till).card_refunds_due_minor == 3000
+    return chip
+
+
+@pytest.mark.parametrize("outcome", ["refunded earlier", "refunded now", "put back"])
+def test_till_that_lost_the_saved_refund_asks_until_it_has_an_outcome(bar, outcome):
+    chip = void_by_card(bar)
+    bar.half = None
+    assert notices([*bar.restart(), *bar.tick()]) == [TapNotice.ASK_TERMINAL]
+    if outcome != "refunded earlier":
+        bar.happens(events.CardNotCharged())
+        bar.cancel() if outcome == "put back" else bar.happens(Pay(CARD))
+    bar.hold(chip) if outcome == "put back" else bar.happens(events.CardCharged(b"78"))
+    at_terminal_minor = sum(amount for amount, _ in bar.at_terminal) - 3000 * (outcome == "refunded earlier")
+    assert balance(bar, chip) == day(bar).card_top_ups_minor == at_terminal_minor
+    assert (day(bar).card_refunds_due_minor, bar.restart(), bar.tick()) == (0, [], [])
+
+
+def test_abandoned_card_refund_stays_due_without_blocking_the_till(bar):
+    void_by_card(bar)
+    bar.cancel()
+    bar.cancel()
+    assert (bar.tick(), bar.half) == ([], None)
+    top_up(bar, 700, by_card=True)
+    report = z_report_lines(day(bar), ReportHeading("Till", str, str), EUR)
+    assert "Card refunds still due 30.00" in " ".join(" ".join(report).split())
+    assert notices(bar.happens(Pay(CARD))) == [TapNotice.ASK_TERMINAL]
+    bar.happens(events.CardCharged())
+    assert day(bar).card_refunds_due_minor == 0
+
+
+def test_card_is_not_refunded_while_a_torn_top_up_may_have_put_the_money_back(bar):
+    chip = void_by_card(bar)
+    bar.cancel()
+    bar.hold(chip, away_after_write=True)
+    bar.restart()
+    bar.cancel()
+    bar.restart()
+    bar.cancel()
+    assert (bar.tick(), day(bar).card_refunds_due_minor) == ([], 3000)
+    assert greens(bar.hold(chip))
+    assert (balance(bar, chip), day(bar).card_refunds_due_minor) == (3000, 0)
+
+
 def test_void_counts_towards_the_payout_cap(world, bar):
     world.terms = replace(world.terms, stated=ConfiguredLimits(payout_cap_minor=30_000))
     chip = top_up(bar)
@@ -278,6 +328,26 @@ def test_cancelled_void_that_reached_the_wristband_is_not_called_a_use(bar):
     correct(bar)
     assert "has changed since the top-up. Tap it again to check its balance" in told(bar.hold(chip))
     assert "too little: type 'correct'" in told(bar.hold(chip))
+
+
+@pytest.mark.parametrize("spent_minor", [0, 100])
+def test_top_up_can_be_voided_after_a_cancelled_void_and_a_balance_sync(world, bar, spent_minor):
+    chip, other = top_up(bar, 4000, chip=world.chip(700)), world.counter("other")
+    for _ in range(2):
+        correct(bar)
+        bar.hold(chip, away_after_write=True)
+        bar.cancel()
+        if spent_minor:
+            other.sale(spent_minor)
+            other.hold(chip)
+        (shown,) = bar.hold(chip)
+        bar.ring(Operation.REISSUE, shown.account.account_minor, shown.account.signed_record[:RECORD_BYTES], chip.card)
+        assert greens(bar.hold(chip))
+        if spent_minor:
+            break
+    correct(bar)
+    assert bool(greens(bar.hold(chip))) == (not spent_minor)
+    assert (balance(bar, chip), day(bar).expected_minor) == ((4600, 4000) if spent_minor else (700, 0))
 
 
 def test_statement_names_a_void(bar):

@@ -1,16 +1,20 @@
 """Corrections of a top-up on a real device: the cap, and a card refund that a restore interrupted."""
 
+from dataclasses import replace
+
 import pytest
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.currency import Currency
-from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.adjustment import Adjustment
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.supplement import Supplement
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.card_refund import CardRefund, RefundState
 from mesh.replication.events import BatchImported
 from mesh.shell.devices.device import open_device
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.views.night.card_refunds import card_refund_problems
+from mesh.views.night.wording import Wording
+from reader.orders.saved_order import SavedOrder
+from reader.payments.top_up_voids import refund_order
 from reader.register.drawer import RegisterError
 from reader.register.last_top_up import build_correction
 from reader.register.recovery import open_recovery
@@ -44,19 +48,18 @@ async def test_top_up_cannot_be_raised_above_the_cap(till):
             await build_correction(device, 50_001, EUR)
 
 
-@pytest.mark.parametrize(
-    ("method", "has_later_tap", "is_reminded"),
-    [(PaymentMethod.CARD, False, True), (PaymentMethod.CARD, True, False), (PaymentMethod.CASH, False, False)],
-)
-async def test_restored_till_names_a_card_refund_that_may_be_open(till, method, has_later_tap, is_reminded):
-    directory, log, band = till
-    log.append(Kind.ADJUSTMENT, Adjustment(band.issue(log, 3000).tap_id).encode())
-    log.append(Kind.SUPPLEMENT, Supplement(0, method).encode())
-    band.tap(log, Operation.PAYOUT, 3000)
-    if has_later_tap:
-        band.top_up(log, 700)
+@pytest.mark.parametrize("outcome", [None, RefundState.REFUNDED, RefundState.PUT_BACK])
+async def test_returned_entries_say_whether_a_card_refund_is_due(till, outcome):
+    directory, log, _band = till
+    due = CardRefund(bytes(16), RefundState.DUE, 3000)
+    log.append(Kind.CARD_REFUND, due.encode())
+    if outcome:
+        log.append(Kind.CARD_REFUND, replace(due, state=outcome).encode())
     async with open_device(directory) as device:
         recovery = await open_recovery(device, 0)
         device.post(BatchImported(parse_genesis(log.entries[0], device.root), validate_batch(log.log_id, log.entries)))
-        (alert,) = recovery.alerts()
-    assert ("voided top-up, EUR 30.00, was refunded" in alert.text) == is_reminded
+        assert recovery.take_returned().finishes(SavedOrder(refund_order(due))) == bool(outcome)
+        problems = [problem.text for problem in card_refund_problems(device.views, Wording(EUR, 0))]
+    assert [text.split(",")[0] for text in problems] == (
+        [] if outcome else ["A card refund of EUR 30.00 is still due at Entrance"]
+    )
