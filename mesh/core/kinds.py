@@ -94,6 +94,12 @@ class Kind(IntEnum):
     """A device's current faults, such as a full disk or dead letters; telemetry lane."""
     CLOCKS = 45
     """How the clocks that a device has read differ from its own, for the next HEARTBEAT; telemetry lane."""
+    BANK_PAYOUT = 46
+    """A manager's payout of a wristband's balance by bank transfer, or its donation; control lane."""
+    PAYOUT_RELEASE = 47
+    """A manager's release of a payout run to the bank; control lane."""
+    PAYOUT_REVERSAL = 48
+    """The cancellation of a bank payout, or its return by the bank; control lane."""
     CHIP_KEY = 53
     """A master key of keyed wristbands, encrypted for each entitled reader and till; control lane."""
 

@@ -24,6 +24,8 @@ RULES_ACCOUNTS: Final = 4
 """Finds double spends at unposted writes, ties credits to the disputed taps, and adds credits for missing top-ups."""
 RULES_CHIP_KEYS: Final = 4
 """A reader or till that reports this version can serve keyed wristbands."""
+RULES_BANK_PAYOUTS: Final = 4
+"""Adds the rules of :mod:`mesh.views.wristbands.payouts`."""
 RULES_LATEST: Final = 4
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

@@ -16,6 +16,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.entries.aborted_credit import ABORTED_CREDIT
 from mesh.entries.adjustment import ADJUSTMENT
 from mesh.entries.approval_release import APPROVAL_RELEASE
+from mesh.entries.bank_payout import BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL
 from mesh.entries.card_refund import CARD_REFUND
 from mesh.entries.case_decision import CASE_DECISION, CASE_RULING
 from mesh.entries.catalogue import CATALOGUE
@@ -55,6 +56,8 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     CHIP_KEY,
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, PRINT),
+    *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL),
+    *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

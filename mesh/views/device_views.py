@@ -19,6 +19,7 @@ from mesh.core.chip_keys import ChipKeys, may_hold_chip_keys
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
+from mesh.entries.bank_payout import PAYOUT_KINDS
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.rules import RULES_INITIAL, RULES_WRITERS
 from mesh.entries.staff import decode_staff
@@ -221,6 +222,10 @@ def _fold_manager_claim(kind: Kind, views: DeviceViews, entry: _ControlEntry) ->
     views.cards.fold_decision(*entry.with_roles, kind)
 
 
+def _fold_payout(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
+    views.cards.fold_payout(*entry.with_roles, kind=kind, time_ms=entry.time_ms)
+
+
 def _fold_end(views: DeviceViews, entry: _ControlEntry) -> None:
     views.ends.fold(entry.log_id, entry.seq, entry.id, entry.author, entry.body)
     _fold_night(Kind.END, views, entry)
@@ -253,6 +258,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.APPROVAL_RELEASE: lambda views, entry: views.approvals.fold_release(entry.author, entry.body),
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
     **{kind: partial(_fold_manager_claim, kind) for kind in MANAGER_CLAIM_KINDS},
+    **{kind: partial(_fold_payout, kind) for kind in PAYOUT_KINDS},
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
 }
 _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS

@@ -74,6 +74,7 @@ from mesh.core.online_check import (
     sign_check_response,
 )
 from mesh.core.succession import sign_succession, verify_succession
+from mesh.entries import bank_payout
 from mesh.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.entries.adjustment import Adjustment, decode_adjustment
 from mesh.entries.card_refund import CardRefund, RefundState, decode_card_refund
@@ -330,6 +331,29 @@ PLAIN: Final = {
         lambda data: decode_top_up_credit(data).encode(),
         (TopUpCredit(bytes(8), b"till", 5000, 2, 1).encode(),),
         bytes_max=64,
+    ),
+    "bank payout": Target(
+        lambda data: bank_payout.decode_bank_payout(data).encode(),
+        (
+            bank_payout.BankPayout(
+                bytes(16), bytes(16), bytes(8), 1250, bank_payout.PayoutMethod.TRANSFER, bytes(32), (bytes(16),)
+            ).encode(),
+        ),
+        bytes_max=192,
+    ),
+    "payout release": Target(
+        lambda data: bank_payout.decode_payout_release(data).encode(),
+        (
+            bank_payout.PayoutRelease(
+                bytes(16), 1, b"terms", bytes(32), 2, (bank_payout.PayoutRef(bytes(8), bytes(16)),)
+            ).encode(),
+        ),
+        bytes_max=192,
+    ),
+    "payout reversal": Target(
+        lambda data: bank_payout.decode_payout_reversal(data).encode(),
+        (bank_payout.PayoutReversal(bytes(8), bytes(16), bank_payout.ReversalReason.RETURNED).encode(),),
+        bytes_max=48,
     ),
     "confirmation": Target(
         lambda data: encode_confirmation(decode_confirmation(data)),

@@ -20,6 +20,7 @@ from mesh.core.offline_limits import Limit
 from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.entries.aborted_credit import encode_aborted_credit
 from mesh.entries.adjustment import Adjustment, CreditReason
+from mesh.entries.bank_payout import ReversalReason
 from mesh.entries.card_refund import CardRefund, RefundState
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.confirmation import encode_confirmation
@@ -32,6 +33,7 @@ from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durabil
 from tests.ondisk.checkpoint_format import CORPUS
 from tests.support.devices import checkpoints
 from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.payouts import PayoutScene
 from tests.support.histories.wristbands import BARS, TILL, VENUE, evenings
 from tests.support.night import event as night_event
 from tests.support.processes.event import unpack_event
@@ -169,7 +171,16 @@ def card_refunds():
     return [as_history(VENUE, [LogWriter(BARS[0]), till])]
 
 
-SOURCES = (released_events, wristband_histories, nights, incidents, adjustments, card_refunds, chip_keys)
+def bank_payouts():
+    """Return a transfer that was released, returned and paid again."""
+    scene = PayoutScene()
+    scene.release(payout := scene.pay(scene.guest))
+    scene.reverse(payout, ReversalReason.RETURNED)
+    scene.pay(scene.guest, by=scene.deputy)
+    return [as_history(VENUE, scene.logs)]
+
+
+SOURCES = (released_events, wristband_histories, nights, incidents, adjustments, card_refunds, chip_keys, bank_payouts)
 
 if __name__ == "__main__":
     for source in SOURCES:

@@ -54,7 +54,9 @@ from mesh.views.wristbands.standing import Conflict, TapRef
 
 _Result = TypeVar("_Result")
 _RECOVERY_QUOTA_SHARE_MAX: Final = 0.5
-_OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, *MANAGER_CLAIM_KINDS})
+_OFFICE_EDITS: Final = frozenset(
+    {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, Kind.BANK_PAYOUT, *MANAGER_CLAIM_KINDS}
+)
 
 
 class QuotaExhausted(LocalError):

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from mesh.core.approval import Approval
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Operation
+from mesh.entries.bank_payout import PAYOUT_KINDS, decode_payout_body, payout_wristbands
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
@@ -107,6 +108,8 @@ def wristbands_of(entry: HistoryEntry) -> list[bytes]:
                 return [decode_reimbursement(entry.body).card]
             case kind if kind in MANAGER_CLAIM_KINDS:
                 return [decode_manager_claim(kind, entry.body).card]
+            case kind if kind in PAYOUT_KINDS:
+                return payout_wristbands(decode_payout_body(kind, entry.body))
             case _:
                 pass
     return []

@@ -13,6 +13,7 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import LogFlag, has_flag
 from mesh.core.tables import Table, Tables
+from mesh.entries.bank_payout import PAYOUT_KINDS
 from mesh.entries.definition import EntryDefinition, InvalidEntry
 from mesh.entries.end import END, EndBody
 from mesh.entries.fields import KIND, SEQ
@@ -25,7 +26,7 @@ _Body = TypeVar("_Body")
 CLOSES_PER_DEVICE_MAX: Final = 1000
 """This bounds the work that a stolen key can cause. An honest device exhausts its money logs first."""
 _SALE_KINDS: Final = frozenset({Kind.TAP, Kind.SALE})
-_POSTED_KINDS: Final = frozenset({*MANAGER_CLAIM_KINDS, Kind.REVOCATION})
+_POSTED_KINDS: Final = frozenset({*MANAGER_CLAIM_KINDS, *PAYOUT_KINDS, Kind.REVOCATION})
 _DEFINITIONS: Final[dict[Kind, EntryDefinition[Any]]] = {
     definition.kind: definition for definition in (END, CLOSE, NIGHT_END, WRITE_OFF, NIGHT_MARK, SIGN_OFF)
 }
@@ -51,6 +52,7 @@ class ClosesView:
         self._extents: Table[tuple[int, bool]] = tables.open("money log extents", cached=True)
         """The last seq and whether there is a sale, by the id of each money log that is not empty."""
         self._postings: Table[int] = tables.open("last postings of managers", cached=True)
+        """The seq of the last decision or revocation of each manager's log; 0 if it has only bank payouts."""
         self.geneses: dict[bytes, Genesis] = {}
         """The geneses of all logs, by log id."""
         self.version = 0
@@ -95,7 +97,8 @@ class ClosesView:
     def fold_postings(self, batch: EntryBatch) -> None:
         """Add a batch of a control log."""
         if Role.MANAGER in self.geneses[batch.log_id].certificate.roles:
-            for seq in (fields[SEQ] for fields in batch.fields if fields[KIND] in _POSTED_KINDS):
+            for fields in (fields for fields in batch.fields if fields[KIND] in _POSTED_KINDS):
+                seq = 0 if fields[KIND] in PAYOUT_KINDS else fields[SEQ]  # Payouts follow the nights.
                 self._postings[batch.log_id] = max(seq, self._postings.get(batch.log_id) or 0)
 
     # -- Logs ------------------------------------------------------------------------------------------------------
@@ -118,14 +121,14 @@ class ClosesView:
         return self._oldest_first(log_id for log_id in money if log_id in self._extents)
 
     def has_postings(self, log_id: bytes) -> bool:
-        """Return True for a manager's log with a decision or a revocation, trusted or not."""
+        """Return True for a manager's log with a decision, a revocation or a bank payout, trusted or not."""
         return log_id in self._postings
 
     def awaited_postings(self) -> dict[bytes, int]:
-        """Return the seq of the last one in each such log, unless no gateway is known to acknowledge these logs."""
+        """Return the seq of each log's last decision or revocation, unless no gateway is known to acknowledge those."""
         if not any(has_flag(genesis, LogFlag.ACKNOWLEDGES_DECISIONS) for genesis in self.geneses.values()):
             return {}
-        return dict(self._postings.items())
+        return {log_id: seq for log_id, seq in self._postings.items() if seq}
 
     # -- Entries ---------------------------------------------------------------------------------------------------
 

@@ -30,6 +30,7 @@ from mesh.entries.case_decision import CaseDecision
 from mesh.entries.rules import RULES_INITIAL
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.views.wristbands.payouts import SignedPayout
 
 _VOID: Final = int(Operation.VOID)
 
@@ -133,6 +134,8 @@ class WristbandAccount:
     """The claims that were applied."""
     rules: int = RULES_INITIAL
     """The version of the accounting rules under which they were applied."""
+    payouts: tuple[SignedPayout, ...] = ()
+    """Bank payouts and donations in all states. Their debits are already included in the balance."""
 
     @property
     def history(self) -> tuple[Transaction, ...]:

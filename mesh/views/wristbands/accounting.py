@@ -11,6 +11,7 @@ from mesh.entries.transaction import Transaction
 from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount, compute_account
 from mesh.views.wristbands.disputes import guest_records
 from mesh.views.wristbands.history import ReadRecords, link_history
+from mesh.views.wristbands.payouts import SignedPayout, paid_out_minor
 from mesh.views.wristbands.reimbursements import apply_reimbursements, claims_under
 from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, is_vouched_for
 
@@ -23,6 +24,7 @@ def apply_rules(
     *,
     is_revoked: Callable[[int], bool],
     read: ReadRecords,
+    payouts: tuple[SignedPayout, ...] = (),
 ) -> WristbandAccount:
     """Compute a wristband's account.
 
@@ -33,6 +35,7 @@ def apply_rules(
         claims: The trusted claims of tills and managers that were not aborted.
         is_revoked: Takes a log number.
         read: Describes the records that a transaction read and wrote.
+        payouts: The wristband's bank payouts.
     """
 
     def link(account: WristbandAccount) -> WristbandAccount:
@@ -45,4 +48,6 @@ def apply_rules(
         vouched = partial(is_vouched_for, guest_records(account, claims), read) if rules >= RULES_ACCOUNTS else None
         if (remaining := exclude_uncorroborated(account, is_revoked, vouched)) is not account:
             account = link(remaining)
+    if payouts:
+        account = replace(account, balance_minor=account.balance_minor - paid_out_minor(payouts), payouts=payouts)
     return apply_reimbursements(replace(account, rules=rules), claims) if claims else account

@@ -58,5 +58,9 @@ class WristbandStanding:
     """The reissue that retired this wristband and moved its account to another."""
     is_rejected_copy: bool = False
     """True if a manager unblocked another copy of the wristband, and not the one that has the presented record."""
+    is_paid_out: bool = False
+    """True if the balance was paid to a bank account or donated."""
+    in_doubt_minor: int = 0
+    """The sum of the bank payouts that may have been paid, although they are untrusted."""
     at_risk_minor: int = field(default=0, compare=False)
     """The amount at risk in the open cases of a blocked wristband (:mod:`mesh.views.wristbands.risk`)."""

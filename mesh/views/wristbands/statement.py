@@ -15,7 +15,7 @@ entry:
   the newest record, so that money already spent is not moved.
 
 A reissue also takes in the replacements that stay blocked after a double reissue, and deducts what was spent from an
-untrusted reissue.
+untrusted reissue, and bank payouts that are in doubt.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.disputes import disputes_missing_writes
 from mesh.views.wristbands.evidence import is_tap
 from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_fall, gap_ending_at, known_record, record_before
+from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.view import WristbandsView
@@ -71,6 +72,8 @@ class AccountStatement:
     """The newest known 42-byte record; empty if there is none."""
     movable_minor: int
     """The amount that a till may reissue onto another wristband now."""
+    available_minor: int = 0
+    """The same amount, but negative if more than that has been spent, moved or paid out."""
 
     @property
     def unclear(self) -> int:
@@ -136,12 +139,14 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
     newest, provisional_minor = _newest(logged | signers.keys()), _net_of_credited(provisional, account)
     movable = balance = account.balance_minor - provisional_minor
     if missing:
-        moved = sum(reissue.amount_minor for reissue in outgoing_reissues(account))
+        moved = sum(reissue.amount_minor for reissue in outgoing_reissues(account)) + paid_out_minor(account.payouts)
         restored = forgiven + sum(credit.amount_minor for credit in account.borne)
         unspent = balance - max(0, _net_of_credited(withheld, account))
         movable = min(unspent, known[_newest(known)].balance + restored - moved)
     movable += _rejected_replacements_minor(cards, card) - _spent_from_untrusted_reissues(cards, card)
-    return AccountStatement(balance, provisional_minor, tuple(missing), newest, max(0, movable) if newest else 0)
+    available = movable - in_doubt_minor(account.payouts)
+    movable = max(0, available) if newest else 0
+    return AccountStatement(balance, provisional_minor, tuple(missing), newest, movable, available)
 
 
 def _disputed_records(

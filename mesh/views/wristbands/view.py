@@ -22,9 +22,10 @@ from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.entries.aborted_credit import decode_aborted_credit
+from mesh.entries.bank_payout import decode_payout_body
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
-from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
+from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
 from mesh.entries.tap_body import TapValues, decode_abort, decode_tap, decode_taps
 from mesh.entries.tap_validation import (
     LogAuthor,
@@ -53,6 +54,7 @@ from mesh.views.wristbands.packed_transactions import (
     contains_field,
     may_fork,
 )
+from mesh.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
 from mesh.views.wristbands.risk import assess_at_reader
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
@@ -104,14 +106,18 @@ class WristbandsView:
         self, trust: TrustView | None = None, sharing: InternPool | None = None, tables: Tables | None = None
     ) -> None:
         self.trust = TrustView(tables) if trust is None else trust
-        self._state = WristbandState(tables or Tables())
+        tables = tables or Tables()
+        self._state = WristbandState(tables)
+        self.payouts = PayoutsView(
+            tables, lambda entry: not self._is_untrusted(entry), lambda: self.rules() >= RULES_BANK_PAYOUTS
+        )
         self._logs: dict[int, _Log] = {}
         self._log_numbers: dict[bytes, int] = {}
         """The numbers of the opened logs."""
         self._next_number = len(self._state.log_numbers)
         self._pool = sharing
         self._adjustments_folded = 0
-        """Number of aborts and claims folded; invalidates the account cache."""
+        """Number of aborts, claims and payout entries folded; invalidates the account cache."""
         self._account_cache: tuple[tuple[bytes, int, int, int], bytes, WristbandAccount] | None = None
         """The last computed account with its inputs. A tap queries the same wristband several times."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
@@ -281,6 +287,16 @@ class WristbandsView:
             number = self._log_numbers[log_id]
             self._add_claim(decision.card, decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], number, seq))
 
+    def fold_payout(
+        self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes, *, kind: int, time_ms: int
+    ) -> None:
+        """Add an entry about bank payouts of an opened control log. Ignore it if malformed or not a manager's."""
+        if Role.MANAGER in roles:
+            position = EntryPosition(self._log_numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
+            with suppress(PeerError):
+                self.payouts.add(decode_payout_body(kind, body), position, time_ms)
+                self._adjustments_folded += 1
+
     def _add_claim(self, card: bytes, claim: ReimbursementClaim) -> None:
         self._state.claims.edit(card, dict)[claim] = None
         self._adjustments_folded += 1
@@ -357,7 +373,7 @@ class WristbandsView:
         return {number: log.log_id for number, log in self._logs.items()}
 
     def digest(self) -> bytes:
-        """Return a SHA-256 digest of all transactions and claims, valid or not, for comparing replicas."""
+        """Return a SHA-256 digest of all transactions, claims and payouts, valid or not, for comparing replicas."""
         digest = hashlib.sha256()
         cache = {} if self._pool is None else self._pool.ordered
         ids = {number.to_bytes(4, "big"): log.log_id for number, log in self._logs.items()}
@@ -369,6 +385,8 @@ class WristbandsView:
             digest.update(card + len(canonical).to_bytes(4, "big") + canonical)
         for card in sorted(self._state.claims):
             digest.update(card + b"".join(sorted(claim.entry_id for claim in self._state.claims[card])))
+        for card in self.payouts.wristbands():
+            digest.update(card + b"".join(self.payouts.entry_ids(card)))
         return digest.digest()
 
     def account(self, card: bytes) -> WristbandAccount:
@@ -381,7 +399,15 @@ class WristbandsView:
         transactions = self._transactions(card)
         claims = filter(self._is_claim_valid, self._state.claims.get(card) or ())
         invalid_ids, read = self._invalid_ids(transactions), partial(_read_records, stored)
-        account = apply_rules(rules, transactions, invalid_ids, claims, is_revoked=self._is_revoked, read=read)
+        account = apply_rules(
+            rules,
+            transactions,
+            invalid_ids,
+            claims,
+            is_revoked=self._is_revoked,
+            read=read,
+            payouts=self.payouts.of(card),
+        )
         self._account_cache = cache_key, stored, account
         return account
 
@@ -409,10 +435,13 @@ class WristbandsView:
 
     def _blocking(self, card: bytes, account: WristbandAccount) -> list[tuple[bytes, ConflictBranches]]:
         """Return the wristband's blocking conflicts, and the duplicate reissues of any account moved onto it."""
-        conflicts = [(card, branches) for branches in blocking_conflicts(account)]
-        if card in self._state.replaces:
-            conflicts += find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
-        return conflicts
+        return [(card, branches) for branches in blocking_conflicts(account)] + self.duplicate_reissues(card)
+
+    def duplicate_reissues(self, card: bytes) -> list[tuple[bytes, ConflictBranches]]:
+        """Return the accounts that were moved both onto this wristband and elsewhere, each with its conflict."""
+        if card not in self._state.replaces:
+            return []
+        return find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
 
     def all_conflicts(self) -> list[Conflict]:
         """Return the venue's conflicts, including those that a manager unblocked, ordered by wristband id."""
@@ -450,6 +479,8 @@ class WristbandsView:
             sibling=None if sibling is None else self.ref(card, sibling),
             replaced_by=None if moved is None else self.ref(card, moved),
             is_rejected_copy=is_rejected,
+            is_paid_out=paid_out_minor(account.payouts) > 0,
+            in_doubt_minor=in_doubt_minor(account.payouts),
             at_risk_minor=sum(risk.at_risk_minor for risk in assess_at_reader(account).values()) if conflicts else 0,
         )
 
@@ -494,7 +525,7 @@ class WristbandsView:
     def _invalid_ids(self, transactions: Sequence[Transaction]) -> frozenset[bytes]:
         return frozenset(txn.entry_id for txn in transactions if self._is_untrusted(txn) or self.is_aborted(txn))
 
-    def _is_untrusted(self, entry: Transaction | ReimbursementClaim | AbortRef) -> bool:
+    def _is_untrusted(self, entry: Transaction | ReimbursementClaim | AbortRef | EntryPosition) -> bool:
         return not self.trust.counts(self._logs[entry.log].log_id, entry.seq, entry.entry_id)
 
     def is_aborted(self, txn: Transaction) -> bool:
