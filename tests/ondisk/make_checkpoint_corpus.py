@@ -33,6 +33,7 @@ from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durabil
 from tests.ondisk.checkpoint_format import CORPUS
 from tests.support.devices import checkpoints
 from tests.support.factory import LogWriter, Wristband
+from tests.support.histories import clone_case
 from tests.support.histories.payouts import PayoutScene
 from tests.support.histories.wristbands import BARS, TILL, VENUE, evenings
 from tests.support.night import event as night_event
@@ -177,7 +178,7 @@ def bank_payouts():
     scene.release(payout := scene.pay(scene.guest))
     scene.reverse(payout, ReversalReason.RETURNED)
     scene.pay(scene.guest, by=scene.deputy)
-    return [as_history(VENUE, scene.logs)]
+    return [as_history(clone_case.VENUE, scene.logs)]
 
 
 SOURCES = (released_events, wristband_histories, nights, incidents, adjustments, card_refunds, chip_keys, bank_payouts)
