@@ -159,6 +159,10 @@ SALE_TENDERS_MAX: Final = 16
 """Payments per order."""
 VOUCHERS_MAX: Final = 100_000
 """Vouchers that one command makes."""
+TRADER_BARS_MAX: Final = 1024
+"""Registers in one assignment to a trader."""
+TRADER_AMOUNT_MINOR_MAX: Final = 2**53
+"""A payment to a trader, or a total of its statement."""
 STOCK_ROWS_MAX: Final = 1024
 """A delivery must fit in one entry."""
 STOCK_NUMBER_MAX: Final = 1_000_000

@@ -102,6 +102,12 @@ class Kind(IntEnum):
     """The cancellation of a bank payout, or its return by the bank; control lane."""
     CHIP_KEY = 53
     """A master key of keyed wristbands, encrypted for each entitled reader and till; control lane."""
+    TRADER = 50
+    """A manager's assignment of bars to a trader, with the commission; control lane."""
+    TRADER_PAYMENT = 51
+    """A manager's record of a payment to or from a trader, or its cancellation; control lane."""
+    TRADER_STATEMENT = 52
+    """The number and totals of a statement that a manager issued to a trader; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -40,6 +40,7 @@ class Domain(Enum):
     SUCCESSION = b"tapmesh/succession/1"
     ACK_BATCH = b"tapmesh/ack-batch/1"
     ARCHIVE = b"tapmesh/archive/1"
+    TRADER_STATEMENT = b"tapmesh/statement/1"
 
 
 RawSign: TypeAlias = Callable[[bytes], bytes]

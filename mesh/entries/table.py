@@ -44,6 +44,7 @@ from mesh.entries.supplement import SUPPLEMENT
 from mesh.entries.tap import ABORT, TAP
 from mesh.entries.till import TILL
 from mesh.entries.top_up_credit import TOP_UP_CREDIT
+from mesh.entries.trader import TRADER, TRADER_PAYMENT, TRADER_STATEMENT
 from mesh.entries.trust import FORK_PROOF, REVOCATION
 from mesh.errors import PeerError
 
@@ -54,6 +55,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     NIGHT_MARK,
     SIGN_OFF,
     CHIP_KEY,
+    *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL),

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from datetime import date
 from typing import Final
 
 from gateway.settlement_api import (
@@ -74,7 +75,7 @@ from mesh.core.online_check import (
     sign_check_response,
 )
 from mesh.core.succession import sign_succession, verify_succession
-from mesh.entries import bank_payout
+from mesh.entries import bank_payout, trader
 from mesh.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.entries.adjustment import Adjustment, decode_adjustment
 from mesh.entries.card_refund import CardRefund, RefundState, decode_card_refund
@@ -376,6 +377,21 @@ PLAIN: Final = {
     "sign-off": Target(
         lambda data: decode_sign_off(data).encode(),
         (SignOff(SignOffType.LOST, 7, 2, {bytes(16): 9, b"1" * 16: 0}, "fell into the lake").encode(),),
+        bytes_max=256,
+    ),
+    "trader": Target(
+        lambda data: trader.decode_assignment(data).encode(),
+        (trader.Assignment(2, "Crêpes", trader.Commission(1250, 1900), range(1, 3), frozenset({7, 300})).encode(),),
+        bytes_max=256,
+    ),
+    "trader payment": Target(
+        lambda data: trader.decode_payment(data).encode(),
+        (trader.Payment("Crêpes", date(2031, 7, 5), -1500, 1).encode(),),
+        bytes_max=128,
+    ),
+    "trader statement": Target(
+        lambda data: trader.decode_issued_statement(data).encode(),
+        (trader.IssuedStatement(3, "Crêpes", 1, date(2031, 7, 5), 2, bytes(32), trader.Amounts(950, -7)).encode(),),
         bytes_max=256,
     ),
     "heartbeat": Target(lambda data: decode_heartbeat(data).encode(), (HEARTBEAT.encode(),), bytes_max=512),

@@ -5,6 +5,7 @@ To cover a new entry kind, table or rule, add a function that returns histories 
 
 import gzip
 from contextlib import closing
+from datetime import date
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -27,6 +28,7 @@ from mesh.entries.confirmation import encode_confirmation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement
 from mesh.entries.top_up_credit import TopUpCredit
+from mesh.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
 from mesh.entries.wristband_record import key_id, record_hash
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
@@ -181,7 +183,27 @@ def bank_payouts():
     return [as_history(clone_case.VENUE, scene.logs)]
 
 
-SOURCES = (released_events, wristband_histories, nights, incidents, adjustments, card_refunds, chip_keys, bank_payouts)
+def traders():
+    """Return a manager's records about a trader, which no view keeps."""
+    office, day = checkpoints.office_log([]), date(2031, 7, 5)
+    bars = frozenset({BARS[0].certificate.serial})
+    office.append(Kind.TRADER, Assignment(1, "Marie", Commission(1000), range(1, 3), bars).encode())
+    office.append(Kind.TRADER_PAYMENT, Payment("Marie", day, 500).encode())
+    office.append(Kind.TRADER_STATEMENT, IssuedStatement(1, "Marie", 0, day, 0, bytes(32), Amounts()).encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), office])]
+
+
+SOURCES = (
+    released_events,
+    wristband_histories,
+    nights,
+    incidents,
+    adjustments,
+    card_refunds,
+    chip_keys,
+    bank_payouts,
+    traders,
+)
 
 if __name__ == "__main__":
     for source in SOURCES:
