@@ -8,5 +8,5 @@ the logs, and sells nothing meanwhile. So the format must change whenever the ta
 
 from typing import Final
 
-CHECKPOINT_FORMAT: Final = "6-352b05e1d508"
+CHECKPOINT_FORMAT: Final = "7-4b281135c3ae"
 """The format number, and a digest of its reference tables. That keeps two formats apart even if they share a number."""
