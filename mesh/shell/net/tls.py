@@ -113,6 +113,8 @@ def _configure(context: ssl.SSLContext, identity: Identity) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
     context.verify_flags |= _NO_CHECK_TIME
+    # Debian 12's Python sets this option by default, which makes a dropped connection look like an orderly close.
+    context.options &= ~getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
     context.load_verify_locations(cadata=identity.root.der)
     key_path = identity.directory / LINK_KEY_FILE
     read_private_file(key_path, bytes_max=KEY_FILE_BYTES_MAX, meaning="the device's link key")
