@@ -22,12 +22,14 @@ from mesh.planning.draft import CloneAssumptions, PlanDraft, parse_plan_amount, 
 from mesh.planning.exposure import CloneExposure, CloneThreat, compute_exposure
 from mesh.planning.exposure_plot import save_plot
 from mesh.planning.exposure_report import as_json, show
+from mesh.planning.key_protection import explain_keys, keys_json
 from mesh.planning.plan import BadPlan, VenuePlan, parse_length
 from mesh.planning.plan_file import EXAMPLE, read_plan
 from mesh.planning.plot import require_plot_file
 from mesh.planning.stolen import ChipKind, StolenDeviceExposure
 from mesh.shell.system.files import read_file
 from mesh.views.config.document import VenueConfig
+from mesh.views.membership.chip_keys import KeySettings
 
 WRISTBANDS_MAX: Final = 1_000_000
 EXAMPLE_CAP: Final = 50
@@ -85,16 +87,22 @@ def exposure(
         stolen = _build_theft_threat(threat, draft, plan, config, options["tills"])
         if plot is not None:
             save_plot(clones, plan.currency, plot)
-        _print_result(clones, stolen, plan.currency, plot, in_json=in_json)
+        _print_result(clones, stolen, KeySettings.of(config), plan.currency, plot, in_json=in_json)
 
 
 def _print_result(
-    clones: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, plot: Path | None, *, in_json: bool
+    clones: CloneExposure,
+    stolen: StolenDeviceExposure,
+    keys: KeySettings,
+    currency: Currency,
+    plot: Path | None,
+    *,
+    in_json: bool,
 ) -> None:
     if in_json:
-        echo(json.dumps(as_json(clones, stolen, currency), indent=2))
+        echo(json.dumps(as_json(clones, stolen, currency) | {"keys": keys_json(keys)}, indent=2))
         return
-    show(clones, stolen, currency, Console(highlight=False))
+    show(clones, stolen, currency, Console(highlight=False), explain_keys(keys))
     if plot is not None:
         echo(f"Plot written to {plot}.")
 
@@ -169,7 +177,7 @@ def _build_theft_threat(
 ) -> StolenDeviceExposure:
     """Model a stolen device under the same limits. Without a venue configuration, assume every chip is accepted."""
     revoked_s = threat.noticed_s if draft.copies.revoked_s is None else draft.copies.revoked_s
-    accepts_all_chips = config is None or config.takes_small_chips
+    accepts_all_chips = config is None or (config.takes_small_chips and not KeySettings.of(config).keyed_only)
     return StolenDeviceExposure(
         limits=threat.limits,
         per_tap_cap_minor=threat.per_tap_cap_minor,

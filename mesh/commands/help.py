@@ -130,6 +130,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh venue codes --venue ./event",
         "tapmesh venue edit --venue ./event --per-tap-cap 30",
         "tapmesh venue limits --venue ./event --ceiling 120",
+        "tapmesh venue keys on --venue ./event",
         "tapmesh venue vouchers 200 10.00 --venue ./event --out vouchers.csv",
     ),
     "wristband": (

@@ -32,6 +32,12 @@ FIELD_OPTIONS: Final = {
     "confirm_top_up_minor": "--confirm-top-up-above",
     "fiscal": "--fiscal",
     "card_mac_key": "--allow-ntag",
+    "keyed_wristbands": "'venue keys on'",
+    "keyed_only": "'venue keys on --keyed-only'",
+    "keyed_in_bulk": "'venue keys on --personalise office'",
+    "chip_key_ids": "the set of wristband keys",
+    "key_generation_sent": "the newest key generation sent",
+    "key_generation": "the active key generation",
     **SELLER_OPTIONS,
 }
 """The option that sets each field. Other fields are shown under their own names."""

@@ -18,6 +18,7 @@ import click
 import trio
 
 from mesh.commands.device import describe_device
+from mesh.commands.keys_text import warning_lines
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import office_command, print_registry_update, sync_registry
@@ -137,6 +138,8 @@ def revoke_command(
     if out is not None:
         echo(f"Wrote {out}. Import it on any device with 'tapmesh device load'; that device passes it on.")
     echo(f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}")
+    if result.keys is not None:
+        echo_lines(warning_lines(result.keys, venue))
 
 
 @click.command("retire")

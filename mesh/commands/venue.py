@@ -13,6 +13,8 @@ from mesh.commands.approvals import approvals_command, release_command
 from mesh.commands.default_venue import remember_venue
 from mesh.commands.device import describe_device
 from mesh.commands.join import codes, enrol_from_list, root, welcome
+from mesh.commands.keys import keys
+from mesh.commands.keys_text import describe_setting
 from mesh.commands.labels import format_entries
 from mesh.commands.limits import limit_lines, limits_command
 from mesh.commands.office_warnings import chip_limit_lines
@@ -50,6 +52,7 @@ from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, FiscalCountry
 from mesh.views.config.document import VenueConfig
+from mesh.views.membership.chip_keys import KeySettings
 
 _ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
 _ROUNDING_HELP = "Round cash payments to this amount, for example 0.05, or 'none'"
@@ -82,6 +85,7 @@ venue.add_command(root)
 venue.add_command(revoke_command)
 venue.add_command(retire_command)
 venue.add_command(rotate_command)
+venue.add_command(keys)
 venue.add_command(publish)
 venue.add_command(moved)
 venue.add_command(vouchers)
@@ -406,6 +410,8 @@ def _print_configuration(config: VenueConfig) -> None:
         echo(f"Fiscal mode: {config.fiscal.name}. Every sale must reach the fiscal API within a day")
     if config.guest_page:
         echo(f"Guest page: {config.guest_page}")
+    if config.chip_key_ids is not None:
+        echo(f"Keyed wristbands: {describe_setting(KeySettings.of(config))}")
     echo_lines(describe_seller(config))
     if config.rules < RULES_LATEST:
         echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")

@@ -46,6 +46,7 @@ class FaultCode(StrEnum):
     FISCAL_DEADLINE = "fiscal_deadline"
     FISCAL_EXPIRED = "fiscal_expired"
     FISCAL_STOPPED = "fiscal_stopped"
+    KEY_MISSING = "key_missing"
 
 
 class Fault(NamedTuple):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -25,8 +26,14 @@ _NOT_TERMS: Final = (ExposureFactor.VELOCITY, ExposureFactor.NOTICED)
 """Factors that do not change the bound. Only the JSON report lists them."""
 
 
-def show(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, console: Console) -> None:
-    """Print the tables, the plot and the explanation at the console's width."""
+def show(
+    exposure: CloneExposure,
+    stolen: StolenDeviceExposure,
+    currency: Currency,
+    console: Console,
+    notes: Sequence[str] = (),
+) -> None:
+    """Print the tables, the plot, the explanation and further paragraphs at the console's width."""
     console.print(_scenario_table(exposure, currency))
     console.print(_factor_table(exposure, currency))
     console.print(_theft_table(stolen, currency))
@@ -36,7 +43,7 @@ def show(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Curren
     else:
         drawn = terminal_plot(exposure, currency, console.width, colours=console.color_system is not None)
         console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
-    for sentence in [*explain(exposure, currency), *explain_theft(exposure, stolen, currency), BOUND]:
+    for sentence in [*explain(exposure, currency), *explain_theft(exposure, stolen, currency), *notes, BOUND]:
         console.print()
         console.print(sentence, highlight=False, markup=False)
 

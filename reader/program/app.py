@@ -30,6 +30,7 @@ from reader.program.closing import announce_closing, announce_opening
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
 from reader.program.journal import DeviceJournal, open_journal
+from reader.program.key_check import report_missing_keys
 from reader.program.metrics import collect_register
 from reader.program.night import NightKeeper, resume_night
 from reader.program.stale_orders import report_stale_orders
@@ -94,6 +95,7 @@ async def serve(
     await resume_night(device)
     await announce_rules_version(device)
     await announce_opening(device)
+    report_missing_keys(device)
     journal = await open_journal(device)
     fiscal = FiscalDeadline(device, lambda: journal.receipt)
     await fiscal.open()

@@ -40,6 +40,7 @@ from mesh.shell.office.authority import (
 )
 from mesh.shell.office.device_history import read_history
 from mesh.shell.office.join_codes import open_office
+from mesh.shell.office.key_rollout import KeyStatus, key_status
 from mesh.shell.office.manager import open_manager
 from mesh.shell.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.shell.office.restore_detection import was_copied
@@ -129,6 +130,8 @@ class RevocationResult:
     """The number of logs that did not fit into the cutoff, and are therefore entirely untrusted."""
     rotated: KeyRotation | None
     recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
+    keys: KeyStatus | None = None
+    """The state of the wristband keys, if the device was sent any."""
 
 
 async def revoke(
@@ -154,7 +157,8 @@ async def revoke(
             result = await _revoke(authority, device, certificate, request, review)
             for duplicate in _duplicate_certificates(authority, certificate):
                 await _revoke(authority, device, duplicate, None, review)
-            return replace(result, recovery=recovery)
+            keys = key_status(device, authority)
+            return replace(result, recovery=recovery, keys=keys if certificate in keys.revoked else None)
     raise refused
 
 

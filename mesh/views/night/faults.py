@@ -87,7 +87,7 @@ def _run_there(device: DeviceCertificate, command: str, directory: str) -> str:
     return f"For details, run on {device.name}: tapmesh {command}{option}"
 
 
-def _describe(
+def _describe(  # noqa: PLR0911  (one for each code)
     device: DeviceCertificate, fault: Fault, directory: str, offset_ms: int, wording: Wording
 ) -> tuple[str, str]:
     """Return a fault's text and remedy. `offset_ms` is how far the device's clock is ahead of the observer's."""
@@ -120,6 +120,9 @@ def _describe(
         case FaultCode.FISCAL_STOPPED:
             text = f"The fiscal agent has stopped sending the sales of {name}."
             return text, "For the cause, run 'tapmesh fiscal status' on the settlement service's machine."
+        case FaultCode.KEY_MISSING:
+            text = f"{name} lacks a wristband key, so it declines some wristbands."
+            return text, f"Run 'tapmesh venue publish' at the office, then connect {name} or send a courier there."
         case _:
             return f"{name} reports a fault that this version of tapmesh does not know: {fault.code}.", status
 
