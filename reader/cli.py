@@ -19,7 +19,10 @@ from mesh.shell.system.output import Output
 
 SCREEN_PORT: Final = 7480
 BY_HAND: Final = "by hand"
-DEVICE_HELP: Final = "NFC reader: 'usb' (auto-detect), 'tty:USB0:pn532' (serial PN532) or 'none' (no wristbands)."
+DEVICE_HELP: Final = (
+    "NFC reader: 'pcsc' (ACR1252U and similar), 'pcsc:NAME' (one of several), 'tty:USB0:pn532' (serial PN532), 'usb' "
+    "(older USB readers) or 'none' (no wristbands)."
+)
 TEXTS_HELP: Final = "Language of the page, receipts and reports: de, fr, or a translation file (.po or .toml)."
 
 
@@ -41,6 +44,11 @@ def reader() -> None:
 @device_options
 @click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
 @click.option(
+    "--wait-for-device",
+    is_flag=True,
+    help="Start even if the NFC reader is missing, and take other payments until it is connected.",
+)
+@click.option(
     "--screen",
     "screen_port",
     type=click.IntRange(0, 65535),
@@ -53,7 +61,7 @@ def reader() -> None:
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)
 @click.option("--view", "fills_terminal", is_flag=True, help="Show a full-screen view in this terminal.")
-def run(
+def run(  # noqa: PLR0913 - one for each option
     options: ProgramOptions,
     device_path: str,
     screen_port: int | None,
@@ -63,6 +71,7 @@ def run(
     texts: str | None,
     *,
     fills_terminal: bool,
+    wait_for_device: bool,
 ) -> None:
     """Take orders and payments until stopped.
 
@@ -85,7 +94,7 @@ def run(
 
     if tablets is not None and screen_port is None:
         raise click.UsageError("--tablets needs --screen: tablets are paired on the bar's own screen")
-    equipment = EquipmentOptions(card_terminal, printer, device_path != "none")
+    equipment = EquipmentOptions(card_terminal, printer, device_path != "none", wait_for_device)
     with exit_on_error():
         translator = ENGLISH if texts is None else load_translator(texts, options.directory)
         screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)

@@ -142,7 +142,8 @@ def open_command(
         )
         device_path, card_terminal = settings["device_path"], settings["card_terminal"]
         screens = ScreenOptions(settings["screen_port"], opened=opened, texts=translator)
-        equipment = EquipmentOptions(card_terminal, settings["printer"], device_path != "none")
+        is_saved = "device_path" not in explicit  # A saved NFC reader has worked before, so it is only unplugged.
+        equipment = EquipmentOptions(card_terminal, settings["printer"], device_path != "none", is_saved)
         run_reader(options, device_path, screens, equipment, Output(as_json, shows_text=_is_relevant))
     if not as_json:
         echo(f"Stopped. To see the takings: tapmesh report {directory}")

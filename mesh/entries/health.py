@@ -47,6 +47,7 @@ class FaultCode(StrEnum):
     FISCAL_EXPIRED = "fiscal_expired"
     FISCAL_STOPPED = "fiscal_stopped"
     KEY_MISSING = "key_missing"
+    NFC_READER_LOST = "nfc_reader_lost"
 
 
 class Fault(NamedTuple):

@@ -10,7 +10,9 @@ from __future__ import annotations
 import errno
 import importlib
 import logging
+import re
 import sysconfig
+import termios
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -25,6 +27,7 @@ import nfc.clf.transport
 import serial
 import usb1
 
+from reader.chips.link import NOTHING_CHARGED, BadDevicePath
 from reader.chips.profile import NoReaderDevice
 
 FIRST_BAUD: Final = 115_200
@@ -37,6 +40,7 @@ SERIAL_TIMEOUT_S: Final = 0.05
 EXAMPLE_SERIAL_PATH: Final = "tty:USB0:pn532"
 DRIVER_ERRORS: Final = (
     OSError,
+    termios.error,  # From pyserial, once the adapter is unplugged.
     nfc.clf.pn53x.Chipset.Error,
     nfc.clf.rcs380.StatusError,
     nfc.clf.rcs380.CommunicationError,
@@ -48,6 +52,7 @@ DRIVER_ERRORS: Final = (
     ValueError,
 )
 """Exceptions from nfcpy that indicate a fault in the reader rather than in the chip."""
+_ABSOLUTE_PORT: Final = re.compile(r"tty:(?P<port>/.+?)(?::(?P<driver>\w+))?")
 _BUSY: Final = frozenset({errno.EBUSY, errno.EAGAIN})
 _FORBIDDEN: Final = frozenset({errno.EACCES, errno.EPERM})
 
@@ -59,16 +64,17 @@ def open_frontend(path: str) -> Any:
     """
     kind = path.split(":", maxsplit=1)[0]
     if kind not in {"usb", "tty"}:
-        raise NoReaderDevice(
-            f"invalid NFC reader path '{path}': use 'usb', or '{EXAMPLE_SERIAL_PATH}' for a serial reader. Nothing was "
-            "charged"
+        raise BadDevicePath(
+            f"invalid NFC reader path '{path}': use 'usb', or '{EXAMPLE_SERIAL_PATH}' for a serial reader, or 'pcsc'"
+            f"{NOTHING_CHARGED}"
         )
     try:
         return _open_usb(path) if kind == "usb" else _open_serial(path)
     except DRIVER_ERRORS as error:
         code = error.errno if isinstance(error, OSError) else None
         explanation = _explain_usb_error(code, error) if kind == "usb" else _explain_serial_error(path, code, error)
-        raise NoReaderDevice(f"{explanation}. Nothing was charged") from error
+        is_malformed = kind == "tty" and code == errno.EINVAL
+        raise (BadDevicePath if is_malformed else NoReaderDevice)(explanation + NOTHING_CHARGED) from error
 
 
 def _open_usb(path: str) -> Any:
@@ -83,7 +89,9 @@ def _open_usb(path: str) -> Any:
 
 
 def _open_serial(path: str) -> Any:
-    found = nfc.clf.transport.TTY.find(path)
+    # nfcpy finds only the kernel's names, which can change when an adapter is plugged in again.
+    absolute = _ABSOLUTE_PORT.fullmatch(path)
+    found = ([absolute["port"]], absolute["driver"], False) if absolute else nfc.clf.transport.TTY.find(path)
     if not found or not found[0]:
         raise OSError(errno.ENOENT, "no such serial port")
     ports, driver, _ = found
@@ -126,7 +134,14 @@ def open_exclusive_tty(port: str) -> Any:
         transport.tty.flush()  # The board switches only after it has received the last byte at the old rate.
         transport.tty.baudrate = baudrate
 
-    transport.open = change_speed
+    def close() -> None:
+        tty, transport.tty = transport.tty, None
+        if tty is not None:
+            with suppress(*DRIVER_ERRORS):  # nfcpy's own method would fail here and leave an unplugged port open.
+                tty.flushOutput()
+            tty.close()
+
+    transport.open, transport.close = change_speed, close
     return transport
 
 
@@ -149,24 +164,26 @@ def _explain_usb_error(code: int | None, error: Exception) -> str:
             return "no NFC reader is available on USB, because libusb is missing: run 'apt-get install libusb-1.0-0'"
         case _ if code in _BUSY:
             return (
-                f"the NFC reader is in use by a kernel driver or another program: run '{_setup_command()}' to disable "
+                f"the NFC reader is in use by a kernel driver or another program: run '{setup_command()}' to disable "
                 "the driver, or 'systemctl stop pcscd.socket pcscd' to stop pcscd"
             )
         case _ if code in _FORBIDDEN:
             return (
-                f"permission denied for the NFC reader: run '{_setup_command()}' to install a udev rule and add this "
+                f"permission denied for the NFC reader: run '{setup_command()}' to install a udev rule and add this "
                 "user to the device's group, then log in again"
             )
         case _:
             detail = "" if code == errno.ENODEV else f" ({error})"
             return (
                 f"no NFC reader found on USB{detail}: plug it in. Serial readers are not detected automatically: use "
-                f"'--device {EXAMPLE_SERIAL_PATH}'"
+                f"'--device {EXAMPLE_SERIAL_PATH}'. For an ACR1252U, ACR1552U or RC-S300, use '--device pcsc'"
             )
 
 
 def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
     port = f"/dev/tty{path.removeprefix('tty').removeprefix(':').split(':', maxsplit=1)[0]}"
+    if absolute := _ABSOLUTE_PORT.fullmatch(path):
+        port = absolute["port"]
     match code:
         case errno.ENOENT:
             return f"no NFC reader: {port} does not exist. Plug it in; 'ls /dev/tty[AU]*' lists the serial ports"
@@ -176,7 +193,7 @@ def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
             return f"another program is using the NFC reader at {port}: find it with 'fuser -v {port}' and stop it"
         case _ if code in _FORBIDDEN:
             return (
-                f"permission denied for the NFC reader at {port}: run '{_setup_command()}' to add this user to the "
+                f"permission denied for the NFC reader at {port}: run '{setup_command()}' to add this user to the "
                 "device's group, then log in again"
             )
         case _:
@@ -186,7 +203,7 @@ def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
             )
 
 
-def _setup_command() -> str:
+def setup_command() -> str:
     """Return the command that sets up NFC access, using the installed script or the one in the source tree."""
     installed = Path(sysconfig.get_path("data"), "share", "tapmesh")
     folder = installed if installed.is_dir() else Path(__file__).parents[2] / "packaging"

@@ -1,6 +1,6 @@
-"""Blocking `Antenna` implementations over nfcpy.
+"""A blocking `Antenna` over nfcpy, and the choice of an antenna by its device path.
 
-For speed, they bypass the half-second poll of `connect()` and the probes of `nfc.tag.activate()`. A poll is a single
+For speed, it bypasses the half-second poll of `connect()` and the probes of `nfc.tag.activate()`. A poll is a single
 `sense()`. The chip's select acknowledge (SAK, ISO/IEC 14443-3) determines the profile: ISO-DEP after one request for
 answer to select (RATS, ISO/IEC 14443-4), or Type 2 immediately. Everything after that is raw frame exchange.
 """
@@ -10,8 +10,9 @@ from __future__ import annotations
 import errno
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final
 
 import nfc.clf
@@ -19,11 +20,12 @@ import nfc.tag
 import nfc.tag.tt4
 
 from mesh.messages import _
-from reader.chips.iso_dep import IsoDepChip
 from reader.chips.line import ChipChannel
+from reader.chips.link import RANDOM_UID as RANDOM_UID  # noqa: PLC0414 - a released name
+from reader.chips.link import BadDevicePath, ChipLink, HardwareAntenna, open_driver, stable_uid
 from reader.chips.loopback import LoopbackReader
-from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.opening import DRIVER_ERRORS, open_frontend
+from reader.chips.pcsc import PcscAntenna
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused, DetectedChip, NoReaderDevice
 
 FIELD_OFF_S: Final = 0.02
@@ -40,8 +42,6 @@ ISO_DEP_BIT: Final = 0x20
 TYPE_2_SAK: Final = 0x00
 TYPE_2_TIMEOUT_S: Final = 0.3
 """A page is programmed within 10 ms (NXP, NTAG213/215/216, rev. 3.2, 10.4); the rest is for USB and busy machines."""
-RANDOM_UID: Final = 0x08
-"""First byte of a randomised 4-byte uid (ISO/IEC 14443-3, 6.5.4)."""
 PAUSES_S: Final = (0.01, 0.1, 0.5)
 """Backoff between polls after a driver error. The reader is considered lost when it is exhausted."""
 LATE_FRAMES_MAX: Final = 8
@@ -53,11 +53,18 @@ _UDP: Final = re.compile(r"udp(?::(?P<host>[^:]+))?(?::(?P<port>[0-9]{1,5}))?")
 
 
 class Radio:
-    """Implements :class:`reader.chips.profile.Antenna` over nfcpy."""
+    """Implements :class:`reader.chips.link.HardwareAntenna` over nfcpy."""
+
+    warnings = ()
 
     def __init__(self, frontend: Any) -> None:
         self._frontend = frontend
         self._field_used = False
+
+    @property
+    def model(self) -> str:
+        device = self._frontend.device
+        return "emulator" if isinstance(device, LoopbackReader) else str(device)
 
     def poll(self) -> DetectedChip | None:
         """Poll once, first resetting the field if a chip was in it.
@@ -96,18 +103,20 @@ class Radio:
         if target is None or not target.sel_res:
             return None
         self._field_used = True
-        return DetectedChip(_stable_uid(bytes(target.sdd_res)), target, began_us)
+        return DetectedChip(stable_uid(bytes(target.sdd_res)), target, began_us)
 
     def activate(self, found: DetectedChip) -> ChipProfile:
         """Activate the chip. Raises :class:`ChipLost`, or :class:`ChipRefused` for an unsupported type."""
-        sak = found.target.sel_res[0]
+        return open_driver(self.connect(found))
+
+    def connect(self, found: DetectedChip) -> ChipLink:
+        sak, is_present = found.target.sel_res[0], partial(self._is_present, found)
         if sak & ISO_DEP_BIT:
-            return self._activate_iso_dep(found)
+            is_emulated = isinstance(self._frontend.device, LoopbackReader)
+            return ChipLink(found.uid, False, self._activate_iso_dep(), is_present, is_emulated)
         if sak == TYPE_2_SAK:
             line = ChipChannel(self._frontend, is_type_2=True)
-            return Ntag21xChip(
-                found.uid, lambda command: self._exchange_type_2(line, command), lambda: self._is_present(found)
-            )
+            return ChipLink(found.uid, True, partial(self._exchange_type_2, line), is_present)
         raise ChipRefused(
             _("this wristband cannot be used: its chip type is not supported (SAK {sak})").format(sak=f"{sak:02x}")
         )
@@ -116,7 +125,7 @@ class Radio:
         again = self.poll()
         return again is not None and again.uid == found.uid
 
-    def _activate_iso_dep(self, found: DetectedChip) -> IsoDepChip:
+    def _activate_iso_dep(self) -> Callable[[bytes], bytes]:
         with self._translate_errors():
             # RATS. 0x80: accept frames of up to 256 bytes (FSDI 8), card identifier 0.
             ats = self._frontend.exchange(bytearray(b"\xe0\x80"), timeout=RATS_TIMEOUT_S)
@@ -130,7 +139,7 @@ class Radio:
             with self._translate_errors():
                 return bytes(link.exchange(bytearray(command)))
 
-        return IsoDepChip(found.uid, transceive)
+        return transceive
 
     def _exchange_type_2(self, line: ChipChannel, command: bytes) -> bytes:
         """Send a command, retrying on a corrupt response. All commands used here are idempotent."""
@@ -154,8 +163,12 @@ class Radio:
             raise ChipLost(_("the NFC reader reported an error ({error})").format(error=error)) from error
 
     def close(self) -> None:
+        transport = getattr(getattr(self._frontend.device, "chipset", None), "transport", None)
         with suppress(*DRIVER_ERRORS):
             self._frontend.close()
+        with suppress(*DRIVER_ERRORS):
+            if transport is not None:
+                transport.close()  # nfcpy does not get this far if the reader is unplugged.
 
 
 class NoRadio:
@@ -173,7 +186,7 @@ class NoRadio:
 
 
 class LazyRadio:
-    """An `Antenna` that opens its hardware on the first poll.
+    """An `Antenna` that opens its hardware on the first poll, and again on the first poll after losing it.
 
     By then the process has locked its device directory, so a duplicate process cannot disturb a running reader.
     """
@@ -185,15 +198,20 @@ class LazyRadio:
     def poll(self) -> DetectedChip | None:
         if self._radio is None:
             self._radio = open_radio(self._path)
-        return self._radio.poll()
+        try:
+            return self._radio.poll()
+        except NoReaderDevice:
+            self.close()
+            raise
 
     def activate(self, found: DetectedChip) -> ChipProfile:
         assert self._radio is not None, "poll() must be called first"
         return self._radio.activate(found)
 
     def close(self) -> None:
-        if self._radio is not None:
-            self._radio.close()
+        radio, self._radio = self._radio, None
+        if radio is not None:
+            radio.close()
 
 
 class _DeadlineChannel:
@@ -214,13 +232,19 @@ class _DeadlineChannel:
 
 
 def open_radio(path: str) -> Antenna:
-    """Open a device by nfcpy's path (``usb``, ``tty:USB0:pn532``), ``udp:127.0.0.1:PORT``, or ``none``.
+    """Like :func:`open_hardware`, but also accept ``none``."""
+    return NoRadio() if path == NO_DEVICE else open_hardware(path)
+
+
+def open_hardware(path: str) -> HardwareAntenna:
+    """Open ``pcsc``, ``pcsc:NAME``, one of nfcpy's paths (``usb``, ``tty:USB0:pn532``) or ``udp:127.0.0.1:PORT``.
 
     Raises :class:`NoReaderDevice`. UDP paths, for emulated wristbands, must be on loopback.
     """
-    if path == NO_DEVICE:
-        return NoRadio()
-    if path.split(":", maxsplit=1)[0] != "udp":
+    kind, _separator, rest = path.partition(":")
+    if kind == "pcsc":
+        return PcscAntenna(rest)
+    if kind != "udp":
         return Radio(open_frontend(path))
     frontend = nfc.clf.ContactlessFrontend()
     frontend.device = LoopbackReader(_udp_port(path))
@@ -231,7 +255,7 @@ def _udp_port(path: str) -> int:
     match = _UDP.fullmatch(path)
     port = int(match["port"] or UDP_PORT_DEFAULT) if match else 0
     if match is None or match["host"] not in {None, "127.0.0.1", "localhost"} or not 0 < port < 65536:
-        raise NoReaderDevice(
+        raise BadDevicePath(
             _("'{path}' is not a device: emulated wristbands are at udp:127.0.0.1:PORT").format(path=path)
         )
     return port
@@ -250,13 +274,5 @@ def _parse_ats(ats: bytes) -> tuple[int, float]:
     return FRAME_SIZES[size], 4096 / CARRIER_HZ * 2**waiting
 
 
-def _stable_uid(uid: bytes) -> bytes:
-    """Return the uid, or b"" if it is randomised, so that the wristband id is the same on every tap."""
-    return b"" if len(uid) == 4 and uid[0] == RANDOM_UID else uid
-
-
 def _device_lost_message(error: Exception) -> str:
-    return _(
-        "the NFC reader is not responding ({error}): reconnect it and restart the program. An unfinished tap is "
-        "resolved then"
-    ).format(error=error)
+    return f"the NFC reader is not responding ({error}): reconnect it"

@@ -158,6 +158,11 @@ def _idle(
     if obstacle is not None:
         return Panel(Light.AMBER, _("CLOSED"), "", _("Please order at another bar."), obstacle)
     choices = new_orders if state.last_sale is None else (*new_orders, Choice.VOID, Choice.RECEIPT)
+    if abilities.is_antenna_lost:
+        remedy = _("Take other payments, and check the NFC reader's cable.")
+        return Panel(
+            Light.AMBER, _("NO NFC READER"), "", _("Wristbands cannot be used here right now."), remedy, choices
+        )
     attendee = _("Tap your wristband to see your balance.") if abilities.has_antenna else ""
     if backlog is None:
         title, staff = _("READY"), ""

@@ -84,7 +84,8 @@ def uncovered_rest(basket: Basket, currency: Currency, abilities: Abilities) -> 
 
 def cannot_charge(operation: Operation, abilities: Abilities) -> str:
     """Explain why a register that has an antenna does not ask for a wristband to pay. Empty if it does."""
-    if operation is not Operation.SALE or not abilities.has_antenna or abilities.can_tap(operation):
+    is_equipped = abilities.has_antenna or abilities.is_antenna_lost
+    if operation is not Operation.SALE or not is_equipped or abilities.can_tap(operation):
         return ""
     return _("Wristbands cannot pay here: {reason}.").format(reason=abilities.tap_obstacle(operation))
 

@@ -24,6 +24,8 @@ class Abilities:
     """Issuing vouchers leaves no log entry, so a register knows only whether it could verify one."""
     cash_increment: int = NO_ROUNDING
     """The venue's cash rounding, in minor units."""
+    is_antenna_lost: bool = False
+    """True while the register's NFC reader is disconnected. `has_antenna` is then false."""
 
     def can_tap(self, operation: Operation) -> bool:
         """Return False if this register would decline the operation on every wristband."""
@@ -34,7 +36,7 @@ class Abilities:
         if self.can_tap(operation):
             return ""
         if not self.has_antenna:
-            return NO_ANTENNA
+            return _("the NFC reader is disconnected") if self.is_antenna_lost else NO_ANTENNA
         if not self.roles:
             return _("this device is revoked")
         if REQUIRED_ROLE[operation] is Role.TILL:

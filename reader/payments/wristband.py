@@ -10,7 +10,7 @@ from mesh.messages import _
 from reader.orders.intent import next_basket
 from reader.orders.order import CheckoutOrder
 from reader.payments import handler
-from reader.payments.abilities import NO_ANTENNA, Abilities
+from reader.payments.abilities import Abilities
 
 
 class WristbandHandler(handler.PaymentHandler):
@@ -30,7 +30,7 @@ class WristbandHandler(handler.PaymentHandler):
     uses_antenna = True
 
     def obstacle(self, abilities: Abilities) -> str:
-        return "" if abilities.has_antenna else NO_ANTENNA
+        return "" if abilities.has_antenna else abilities.tap_obstacle(Operation.SALE)
 
     def can_settle(self, operation: Operation, abilities: Abilities) -> bool:
         return abilities.can_tap(operation)

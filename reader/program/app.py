@@ -13,6 +13,7 @@ import trio
 from mesh.core.kinds import SELLING
 from mesh.core.log_flags import LogFlag
 from mesh.errors import LocalError
+from mesh.messages import _
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.devices.rules_version import announce_rules_version
 from mesh.shell.net.network import Endpoint
@@ -39,6 +40,7 @@ from reader.program.telemetry import publish_latency
 from reader.program.warm_up import WarmUpResult, warm
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.register.recovery import open_recovery
+from reader.register.reply import notice_reply
 from reader.screen.command_parser import normalise_command
 from reader.screen.dates import StatementTimes
 from reader.screen.displays import DisplayGroup, LineDisplay
@@ -174,7 +176,17 @@ class _ReaderApp:
             printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
 
     def _abilities(self) -> Abilities:
-        return self._equipment.abilities(self._identity.roles, self._venue.terms())
+        is_antenna_lost = self.tap_loop.antenna_monitor.problem is not None
+        return self._equipment.abilities(self._identity.roles, self._venue.terms(), is_antenna_lost=is_antenna_lost)
+
+    def _on_antenna_changed(self, problem: str | None) -> None:
+        if problem is None:
+            text = _("The NFC reader is working again.")
+            self.displays.show_reply(notice_reply("nfc_restored", _("NOTICE"), text))
+        else:
+            line = f"WARNING: {problem}. Other payments still work, and wristbands resume automatically."
+            self._program.emit("nfc_lost", line, reason=problem)
+            self._live.refresh()
 
     def _help_rows(self) -> list[str]:
         abilities, views = self._abilities(), self._program.device.views
@@ -222,6 +234,10 @@ class _ReaderApp:
         for task in (self._statement_times.run, *self._equipment.tasks):
             nursery.start_soon(task)
         nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)
+        antenna = self.tap_loop.antenna_monitor
+        device.alerts.add_source(antenna.alerts)
+        device.faults.add_source(antenna.faults)
+        nursery.start_soon(antenna.run, self._on_antenna_changed)
         nursery.start_soon(self._catch_up.run, self._live.refresh)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
         nursery.start_soon(self._night.follow, self.displays.show_reply, self._console.show_reply)
@@ -243,6 +259,8 @@ class _ReaderApp:
                     self._live.show_rejection("Run 'tapmesh status' in another terminal")
                 case "status":
                     self._console.show_status(self.tap_loop.machine)
+                    if (problem := self.tap_loop.antenna_monitor.problem) is not None:
+                        self._on_antenna_changed(problem)
                 case "help" | "?" if is_full_screen:
                     self._live.show_rejection(", ".join(checkout_help(self._abilities())))
                 case "help" | "?":
@@ -312,7 +330,7 @@ async def check_readiness(directory: Path, radio: Antenna, output: Output) -> No
         raise NotReadyToSell(f"{result.obstacle}. Nothing was charged: this was a dry run")
 
 
-async def warm_up(device: Device, output: Output, *, radio: Antenna) -> WarmUpResult:
+async def warm_up(device: Device, output: Output, *, radio: Antenna | None) -> WarmUpResult:
     """Run the warm-up and report its result. Raises `LocalError` if the device has no selling role."""
     if not device.certificate.roles & SELLING:
         raise LocalError(

@@ -31,6 +31,8 @@ class EquipmentOptions:
     printer: str | None = None
     """HOST:PORT or a device file."""
     takes_wristbands: bool = True
+    waits_for_antenna: bool = False
+    """True to start even if the NFC reader is missing."""
 
 
 @dataclass(slots=True)
@@ -43,11 +45,14 @@ class Equipment:
     tasks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Background tasks that the caller must run."""
 
-    def abilities(self, roles: frozenset[Role], terms: VenueTerms | None) -> Abilities:
+    def abilities(
+        self, roles: frozenset[Role], terms: VenueTerms | None, *, is_antenna_lost: bool = False
+    ) -> Abilities:
         """Describe what the register can do now. Cash requires an opening drawer count."""
         return Abilities(
             roles,
-            has_antenna=self.takes_wristbands,
+            has_antenna=self.takes_wristbands and not is_antenna_lost,
+            is_antenna_lost=is_antenna_lost,
             has_open_drawer=self.register.drawer.state.is_open,
             has_card_terminal=self.takes_cards,
             has_voucher_key=terms is not None and terms.card_mac_key is not None,

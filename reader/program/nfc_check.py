@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
@@ -21,15 +23,18 @@ def nfc_device(examined: ExaminedDevice) -> list[Diagnosis]:
     if examined.running is not None:
         return [Diagnosis("nfc", Severity.GOOD, f"{path}: in use by process {examined.running}", facts=details)]
     # Imported late: nfcpy is slow to import, and most devices have no NFC reader.
-    from reader.chips.radio import NO_DEVICE, open_radio  # noqa: PLC0415
+    from reader.chips.radio import NO_DEVICE, open_hardware  # noqa: PLC0415
 
-    try:
-        open_radio(path).close()
-    except NoReaderDevice as error:
-        return [from_error("nfc", error)]
     if path == NO_DEVICE:
         return [Diagnosis("nfc", Severity.GOOD, "disabled: this register takes cash and cards only", facts=details)]
+    try:
+        with closing(open_hardware(path)) as antenna:
+            model, warnings = antenna.model, antenna.warnings
+    except NoReaderDevice as error:
+        return [from_error("nfc", error)]
     if path.startswith("udp"):
         text = f"{path} is for emulated wristbands: use it for testing only"
         return [Diagnosis("nfc", Severity.REMARK, text, 'plug the NFC reader in, and set device = "usb"', details)]
-    return [Diagnosis("nfc", Severity.GOOD, f"{path} answers", facts=details)]
+    details["model"] = model
+    remarks = [Diagnosis("nfc", Severity.REMARK, f"{model}: {text}", remedy, details) for text, remedy in warnings]
+    return remarks or [Diagnosis("nfc", Severity.GOOD, f"{path} answers: {model}", facts=details)]

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from contextlib import closing
+from functools import partial
 
 from mesh.shell.devices.device import Device
 from mesh.shell.service.program import Program, ProgramOptions, run_program
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import take_fifo_backlog
+from reader.chips.link import BadDevicePath
+from reader.chips.profile import Antenna, NoReaderDevice
 from reader.chips.radio import LazyRadio
 from reader.program.app import ScreenOptions, serve, warm_up
 from reader.program.equipment import EquipmentOptions
@@ -30,7 +33,10 @@ def run_reader(
             if port:  # Fail before announcing READY if the port is in use.
                 for listener in (await open_loopback_endpoint(options.directory, port)).listeners:
                     await listener.aclose()
-            await warm_up(device, output, radio=radio)
+            is_missing = equipment.waits_for_antenna and await device.surroundings.in_thread(
+                partial(_is_missing, radio)
+            )
+            await warm_up(device, output, radio=None if is_missing else radio)
             stale_orders.extend(take_fifo_backlog())
 
         async def body(program: Program) -> None:
@@ -38,3 +44,13 @@ def run_reader(
             await serve(program, radio, screens, equipment, stale_orders)
 
         run_program(options, body, prepare=prepare, output=output)
+
+
+def _is_missing(radio: Antenna) -> bool:
+    try:
+        radio.poll()
+    except BadDevicePath:
+        raise
+    except NoReaderDevice:
+        return True
+    return False

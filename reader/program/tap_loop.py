@@ -23,10 +23,19 @@ from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock
 from reader.card import BLANK_SLOT, card_id
-from reader.chips.profile import Antenna, ChipIdentity, ChipLost, ChipProfile, ChipRefused, WristbandContext
+from reader.chips.profile import (
+    Antenna,
+    ChipIdentity,
+    ChipLost,
+    ChipProfile,
+    ChipRefused,
+    NoReaderDevice,
+    WristbandContext,
+)
 from reader.orders.intent import Basket, new_basket, next_basket
 from reader.orders.order_id import nonce_with_id
 from reader.payments.handler import Pay
+from reader.program.antenna_monitor import AntennaMonitor
 from reader.register.recovery import RegisterRecovery
 from reader.tap import events
 from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
@@ -92,6 +101,8 @@ class TapLoop:
         """Starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command."""
         self.on_read: Callable[[PresentedWristband], None] = lambda presented: None
         """Observer of each wristband that was read. It runs in the worker thread, before the result is displayed."""
+        self.antenna_monitor = AntennaMonitor(radio, runtime)
+        """Must be run alongside :meth:`run` for taps to resume after a loss of the NFC reader."""
         self._recovery: RegisterRecovery | None = None
         self._antenna = trio.CapacityLimiter(1)
         self._handled_uid: bytes | None = None
@@ -118,7 +129,7 @@ class TapLoop:
         """Process commands and taps until cancelled. Taps are still served after `commands` is closed.
 
         Without an antenna nothing is polled, so a command never has to wait for the end of a poll.
-        Raises `NoReaderDevice` if the NFC reader fails and `StorageError` if the disk does.
+        Raises `StorageError` if the disk fails.
         """
         try:
             await self._run_effects(None)
@@ -128,7 +139,8 @@ class TapLoop:
                 self._checkout.tick()
                 if self._checkout.pending:
                     await self._run_effects(None)
-                await (self._poll if has_antenna else self._idle)(commands)
+                can_poll = has_antenna and self.antenna_monitor.problem is None
+                await (self._poll if can_poll else self._idle)(commands)
         finally:
             with trio.CancelScope(shield=True):
                 await self._runtime.in_thread(self._radio.close)
@@ -210,6 +222,9 @@ class TapLoop:
     async def _poll(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         try:
             await self._serve_wristband(commands)
+        except NoReaderDevice as error:
+            self._handled_uid = self._paid_uid
+            self.antenna_monitor.report_loss(error)
         finally:
             self._priority.end()
 
@@ -358,7 +373,7 @@ class TapLoop:
                     read_back = chip.read_slot(slot)
                     self.recorder.mark(Measure.READ_BACK)
                     return events.SlotRead(read_back)
-        except (ChipLost, ChipRefused):
+        except (ChipLost, ChipRefused, NoReaderDevice):  # The next poll reports a lost antenna.
             self._chip_lost = True
             return events.WristbandLost()
         finally:

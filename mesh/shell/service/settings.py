@@ -81,7 +81,7 @@ SETTING_SPECS: Final = (
     SettingSpec("heartbeats", "heartbeats", SettingType.YES_NO, "send heartbeats for 'tapmesh night'"),
     SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),
     SettingSpec("metrics", "metrics", SettingType.ADDRESS, "address on which to serve health checks and metrics"),
-    SettingSpec("device", "device_path", SettingType.TEXT, "NFC device path, in nfcpy format"),
+    SettingSpec("device", "device_path", SettingType.TEXT, "NFC reader, such as pcsc or tty:USB0:pn532"),
     SettingSpec("screen", "screen_port", SettingType.TEXT, "port of the reader's web page for a local browser"),
     SettingSpec("tablets", "tablets", SettingType.ADDRESS, "address on which to serve the register to tablets"),
     SettingSpec("view", "fills_terminal", SettingType.YES_NO, "show a full-screen display in the reader's terminal"),

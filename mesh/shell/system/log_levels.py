@@ -16,12 +16,12 @@ class Level(StrEnum):
 
 
 _INFO: Final = """
-    arrived backfilling batch carried catch_up checks declared fiscal_marks forwarded in_step loaded met parted plan
-    reached rebuilding receipts recovered resent standby told
+    arrived backfilling batch carried catch_up checks declared fiscal_marks forwarded in_step loaded met nfc_restored
+    parted plan reached rebuilding receipts recovered resent standby told
 """
 _WARNING: Final = """
-    conflict failed network not_loaded note output_dropped refused revoked rolled_back trouble unreachable warning
-    wrong_code
+    conflict failed network nfc_lost not_loaded note output_dropped refused revoked rolled_back trouble unreachable
+    warning wrong_code
 """
 LOG_EVENTS: Final = {
     **dict.fromkeys(_INFO.split(), Level.INFO),

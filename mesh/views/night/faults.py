@@ -123,6 +123,9 @@ def _describe(  # noqa: PLR0911  (one for each code)
         case FaultCode.KEY_MISSING:
             text = f"{name} lacks a wristband key, so it declines some wristbands."
             return text, f"Run 'tapmesh venue publish' at the office, then connect {name} or send a courier there."
+        case FaultCode.NFC_READER_LOST:
+            text = f"The NFC reader of {name} is disconnected, so it cannot take wristbands. Other payments still work."
+            return text, f"Check its cable. {status}"
         case _:
             return f"{name} reports a fault that this version of tapmesh does not know: {fault.code}.", status
 

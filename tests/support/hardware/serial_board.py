@@ -5,7 +5,12 @@ The board ignores data at the wrong baud rate. It changes its rate on the host's
 
 from __future__ import annotations
 
+import os
+import select
+import threading
+import tty
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from tests.support.hardware.pn532 import ACK, Transport
@@ -57,3 +62,46 @@ class SerialBoard:
     def __getattr__(self, name: str) -> Callable[[], None]:
         """Make `flush` and similar methods no-ops."""
         return lambda: None
+
+
+class PtyBoard:
+    """A PN532 board behind a real pseudo-terminal. `path` exists while it is plugged in, like a udev symlink."""
+
+    def __init__(self, path):
+        self.path, self.board, self._thread = path, Transport(), None
+
+    def plug_in(self):
+        master, slave = os.openpty()
+        tty.setraw(slave)
+        self.path.symlink_to(os.ttyname(slave))
+        self.board.is_unplugged = False
+        self._thread = threading.Thread(target=self._serve, args=(master, slave), daemon=True)
+        self._thread.start()
+
+    def unplug(self):
+        """May also be called while the chip handles a command, whose response is then lost."""
+        self.board.is_unplugged = True
+        if self._thread not in {None, threading.current_thread()}:
+            self._thread.join()
+
+    def _serve(self, master, slave):
+        received = b""
+        with suppress(OSError):
+            while not self.board.is_unplugged:
+                if select.select([master], [], [], 0.05)[0]:
+                    received += os.read(master, 4096)
+                while (start := received.find(PREAMBLE)) >= 0 and len(received) >= start + len(ACK):
+                    frame = received[start:]
+                    length = len(ACK) if frame.startswith(ACK) else frame[3] + 7
+                    if frame[3:5] == b"\xff\xff":
+                        length = int.from_bytes(frame[5:7], "big") + 10
+                    if len(frame) < length:
+                        break
+                    received = frame[length:]
+                    self.board.write(frame[:length])
+                    response = b"".join(self.board.read(0) for _ in range(len(self.board._answers)))
+                    if not self.board.is_unplugged:
+                        os.write(master, response)
+        self.path.unlink()
+        os.close(master)
+        os.close(slave)

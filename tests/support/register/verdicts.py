@@ -20,6 +20,7 @@ from reader.wristbands import decline_text
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from tests.support.paths import TREE
 from tests.support.register.checkout import EUR, Counter, World
+from tests.support.register.orders import BEER, ring
 from tests.support.register.tap_scenarios import ALL_NOTICES, all_scenarios
 
 AMOUNT, DEVICE = "EUR 188.50", "Lakeside Terrace Bar"
@@ -35,7 +36,7 @@ class _Recorder(dict):
 
 
 def all_verdicts():
-    panels = [*_of_scenarios(), *_of_notices(), *_of_online_checks()]
+    panels = [*_of_scenarios(), *_of_notices(), *_of_online_checks(), *without_nfc_reader()]
     return [*panels, *_of_other_declines(panels)]
 
 
@@ -59,6 +60,14 @@ def _of_scenarios():
             world = World()
             scenario(world, world.counter("bar A"))
     return panels
+
+
+def without_nfc_reader():
+    """Return the panels of an idle register and of a sale while the NFC reader is unplugged."""
+    counter, lost = World().counter("bar A"), Abilities(has_antenna=False, is_antenna_lost=True)
+    idle = steady_panel(counter.machine, EUR, lost)
+    ring(counter, BEER)
+    return idle, steady_panel(counter.machine, EUR, lost)
 
 
 def _of_notices():

@@ -1,0 +1,114 @@
+"""PC/SC through the real pcscd and its virtual reader, with emulated wristbands."""
+
+from __future__ import annotations
+
+import signal
+from contextlib import closing
+
+import pytest
+
+from reader.chips import pcsc_library
+from reader.chips.image import blank_image
+from reader.chips.profile import ChipLost, NoReaderDevice
+from reader.chips.radio import LazyRadio, open_hardware
+from reader.chips.timing import Chip
+from tests.support.hardware.nfc_reader import bar, outcome, venue
+from tests.support.hardware.pcsc import ACR1252U, pcscd
+from tests.support.hardware.radio import Memory, find
+from tests.support.hardware.wristbands import until_gone
+from tests.support.processes.commands import DOCTOR, READER
+from tests.support.processes.deployment import LOCAL_OPTIONS
+from tests.support.processes.programs import Program, eventually, run, unwrap
+
+__all__ = ["bar", "pcscd", "venue"]  # Fixtures.
+
+pytestmark = pytest.mark.full
+WRITES = {0xD6, 0x8D}
+
+
+def until_removed(bar_program, pcscd):
+    pcscd.until_empty()
+    until_gone(bar_program)
+
+
+def leave_after_write(command, respond):
+    response = respond(command)
+    return None if command[1] in WRITES else response
+
+
+def test_reader_sells_through_a_torn_tap_and_a_restart_of_pcscd(pcscd, bar, stack):
+    band, options = Memory(blank_image(b"serial 1", Chip.NTAG424)), ("--dir", bar.directory, "--device", "pcsc")
+    stopped = run(READER, "run", *options, *LOCAL_OPTIONS)
+    assert stopped.returncode == 2 and "pcscd is not running" in unwrap(stopped.stderr)
+    pcscd.start()
+    assert "set ifdDriverOptions to 0x0001" in unwrap(run(DOCTOR, *options, "--no-network").stdout)
+    reader = stack.enter_context(Program(READER, "run", *options, *LOCAL_OPTIONS))
+    reader.until("ready")
+    reader.request("topup 20.00", "amber")
+    with pcscd.presenting(band):
+        assert outcome(reader)["balance_minor"] == 2000
+    until_removed(reader, pcscd)
+
+    reader.request("sale 6.50", "amber")
+    with pcscd.presenting(band, leave_after_write):
+        assert reader.until("amber", "green")["notice"] == "hold_again"
+    pcscd.until_empty()
+    with pcscd.presenting(band):
+        assert outcome(reader)["balance_minor"] == 1350
+    until_removed(reader, pcscd)
+
+    pcscd.stop()
+    assert "pcscd" in reader.until("nfc_lost")["reason"]
+    reader.request("float 100", "drawer")
+    reader.type("sale 3.00")
+    reader.request("cash", "paid")
+    pcscd.start()
+    reader.until("nfc_restored")
+    reader.request("sale 1.00", "amber")
+    with pcscd.presenting(band):
+        assert outcome(reader)["balance_minor"] == 1250
+    reader.quit()
+
+
+@pytest.mark.parametrize("model", [ACR1252U, "ACS ACR122U PICC Interface"])
+def test_ntag21x_is_written_through_the_wrapper_of_each_model(pcscd, model):
+    pcscd.start(model)
+    band = Memory(blank_image(b"serial 1", Chip.NTAG213))
+    with closing(open_hardware("pcsc")) as antenna:
+        with pcscd.presenting(band):
+            eventually(antenna.poll)
+            chip = find(antenna)
+            record = chip._expand(bytes(range(0x81, 0x81 + 24)))
+            chip.read_slots()
+            chip.write_slot(1, record)
+            chip = find(antenna)
+            assert chip.read_slots()[1] == record
+        with pytest.raises(ChipLost):
+            chip.read_slots()
+        eventually(lambda: antenna.poll() is None)
+
+
+def test_missing_busy_and_hung_readers_are_explained_and_reopened(pcscd, monkeypatch):
+    pcscd.start(name="")
+    with closing(LazyRadio("pcsc")) as antenna:
+        with pytest.raises(NoReaderDevice, match="plug it in"):
+            antenna.poll()
+        pcscd.stop()
+        pcscd.start()
+        assert antenna.poll() is None
+        with pytest.raises(NoReaderDevice, match="another tapmesh program"):
+            open_hardware("pcsc:acr1252")
+        with monkeypatch.context() as impatient:
+            impatient.setattr(pcsc_library, "CALL_S_MAX", 0.2)
+            pcscd.process.send_signal(signal.SIGSTOP)
+            with pytest.raises(NoReaderDevice, match="pcscd is not responding"):
+                eventually(antenna.poll)
+        pcscd.process.send_signal(signal.SIGCONT)
+
+        def is_back():
+            try:
+                return antenna.poll() is None
+            except NoReaderDevice:
+                return False
+
+        eventually(is_back)

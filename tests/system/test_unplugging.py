@@ -1,0 +1,79 @@
+"""The real reader program with a PN532 on a pseudo-terminal that is unplugged and plugged in again."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from reader.chips.image import blank_image
+from reader.chips.timing import Chip
+from tests.support.hardware.nfc_reader import bar, outcome, venue
+from tests.support.hardware.radio import Memory
+from tests.support.hardware.serial_board import PtyBoard
+from tests.support.hardware.wristbands import until_gone
+from tests.support.processes.commands import READER, STATUS
+from tests.support.processes.deployment import LOCAL_OPTIONS
+from tests.support.processes.programs import Program, run
+
+__all__ = ["bar", "venue"]  # Fixtures.
+
+pytestmark = pytest.mark.full
+UPDATE_BINARY = b"\x00\xd6"
+
+
+def test_reader_takes_cash_without_its_pn532_and_finishes_an_interrupted_tap(bar, stack, tmp_path):
+    pty, band = PtyBoard(tmp_path / "usb-serial:1.0-port0"), Memory(blank_image(b"serial 1", Chip.NTAG424))
+    stack.callback(pty.unplug)
+    options = ("run", "--dir", bar.directory, "--device", f"tty:{pty.path}:pn532", *LOCAL_OPTIONS)
+    reader = stack.enter_context(Program(READER, *options, "--wait-for-device"))
+    assert "does not exist" in reader.until("nfc_lost")["reason"]
+    assert "NFC reader is disconnected" in reader.request("topup 20.00", "refused")["reason"]
+    pty.plug_in()
+    reader.until("nfc_restored")
+    reader.request("topup 20.00", "amber")
+    pty.board.chip = band.on_antenna()
+    assert outcome(reader)["balance_minor"] == 2000
+
+    pty.unplug()
+    assert "charged" not in reader.until("nfc_lost")["reason"]
+    status = json.loads(run(STATUS, "--dir", bar.directory, "--json").stdout)
+    assert "nfc" in [warning["code"] for warning in status["warnings"]]
+    assert "nfc_reader_lost" in [fault["code"] for fault in status["faults"]]
+    reader.request("status", "nfc_lost")
+    reader.request("float 100", "drawer")
+    assert "NFC reader is disconnected" in reader.request("sale 3.00", "amber")["staff"]
+    reader.request("cash", "paid")
+    pty.plug_in()
+    reader.until("nfc_restored")
+    # The wristband that has been lying there since its top-up must not pay for the next guest.
+    reader.type("sale 6.50")
+    assert [reader.until("amber", "green")["notice"] for _ in range(2)] == ["armed", "take_away"]
+    pty.board.chip = None
+    until_gone(reader)
+
+    chip = band.on_antenna()
+
+    def unplug_during_write(frame):
+        if frame[1:3] == UPDATE_BINARY:
+            pty.unplug()
+        return chip.answer(frame)
+
+    reader.request("sale 6.50", "amber")
+    pty.board.chip = replace(chip, answer=unplug_during_write)
+    assert reader.until("amber", "green")["notice"] == "hold_again"
+    reader.until("nfc_lost")
+    pty.board.chip = band.on_antenna()
+    pty.plug_in()
+    assert outcome(reader)["balance_minor"] == 1350
+    status = json.loads(run(STATUS, "--dir", bar.directory, "--json").stdout)
+    assert not status["faults"] and "nfc" not in [warning["code"] for warning in status["warnings"]]
+    pty.unplug()
+    reader.until("nfc_lost")
+    reader.quit()
+
+
+def test_malformed_device_path_is_not_waited_for(bar):
+    refused = run(READER, "run", "--dir", bar.directory, "--device", "pscs", "--wait-for-device", *LOCAL_OPTIONS)
+    assert refused.returncode == 2 and "invalid NFC reader path" in refused.stderr
