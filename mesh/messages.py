@@ -57,6 +57,17 @@ def render(text: object, catalogue: Mapping[str, str]) -> str:
     return str(text)
 
 
+def substitute(text: str, variants: Mapping[str, Message]) -> str:
+    """Replace each message within `text` whose id is in `variants`. A variant may use the same placeholders."""
+    if isinstance(text, Message):
+        values = {name: substitute(one, variants) if isinstance(one, str) else one for name, one in text.values.items()}
+        return variants.get(text.id, text).format(**values)
+    if isinstance(text, _Composite):
+        parts = tuple(substitute(part, variants) for part in text.parts)
+        return text if parts == text.parts else _compose(text.assemble, *parts)
+    return text
+
+
 def message_of(error: BaseException) -> str:
     """Return `str(error)`, still translatable if the error was raised with a message and nothing was redacted."""
     text = str(error)

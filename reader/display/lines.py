@@ -16,8 +16,17 @@ from mesh.views.wristbands.standing import TapRef
 from reader.display import assistance, balance_text, payment_text, prompts
 from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.notices import TAP_NOTICES, operation_variant
+from reader.display.variants import in_context
 from reader.orders.intent import Basket, Intent
-from reader.orders.operations import OPERATIONS, SHOWS_NUMBER, TOP_UP_VOID, Handover, OperationInfo, operation_info
+from reader.orders.operations import (
+    BALANCE_SYNC,
+    OPERATIONS,
+    SHOWS_NUMBER,
+    TOP_UP_VOID,
+    Handover,
+    OperationInfo,
+    operation_info,
+)
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.tap import events
 from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
@@ -136,6 +145,10 @@ def notice_text(screen: Amber | CommandRejected, currency: Currency, abilities: 
         return sentences(with_full_stop(screen.reason), previous_order_text(screen.previous, currency))
     if screen.notice not in TAP_NOTICES:
         return payment_text.notice_text(screen, currency, abilities)
+    return in_context(_tap_notice_text(screen, currency, abilities), screen, abilities)
+
+
+def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     notice, previous, order = screen.notice, screen.previous, order_text(screen, currency)
     text: str = TAP_NOTICES[notice].staff.format(order=order)
     variant = operation_variant(
@@ -147,15 +160,18 @@ def notice_text(screen: Amber | CommandRejected, currency: Currency, abilities: 
         basket = screen.basket
         if basket.corrects is not None:
             variant = join(": ", (order, correction_prompt(basket, currency)))
+        elif basket.info is BALANCE_SYNC:
+            variant = _("Sync balance: tap the same wristband again, or cancel.")
         prompt = _prompt_without_tap(order, basket, currency, abilities) or variant or text
         variant = sentences(prompt, prompts.uncovered_rest(basket, currency, abilities))
     elif notice is TapNotice.CHECK_UNANSWERED:
         text = sentences(text, prompts.drawer_hint(screen.operation, abilities))
     if notice is TapNotice.CANCELLED and screen.is_paid_by_card:
         text = _("{order} cancelled. The card was charged: refund it on the card terminal.").format(order=order)
+    hands_back = notice is TapNotice.CANCELLED and not screen.is_paid_by_card
     return sentences(
         variant or text,
-        payment_text.hand_back_text(screen.order, currency) if notice is TapNotice.CANCELLED else "",
+        payment_text.hand_back_text(screen.order, currency) if hands_back else "",
         payment_text.cash_text(screen.cash_minor, currency) if notice in _ROUNDED_NOTICES else "",
         previous_order_text(previous, currency, is_replaced=notice is TapNotice.ARMED),
         screen.note,
@@ -176,13 +192,14 @@ def _prompt_without_tap(order: str, basket: Basket, currency: Currency, abilitie
 def decline_text(screen: Red, abilities: Abilities) -> str:
     """Return a decline's staff text. If no wristband could settle the order, add the way that can."""
     basket, refusal = screen.basket, screen.refusal
+    staff = in_context(refusal.staff, basket, abilities)
     if basket is None or basket.order is None or basket.is_paid_by_card or basket.order.required_method is not None:
-        return refusal.staff
+        return staff
     if refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE:
-        return sentences(refusal.staff, prompts.rest_prompt(basket.operation, abilities))
+        return sentences(staff, prompts.rest_prompt(basket.operation, abilities))
     if refusal.reason is DeclineReason.CHECK_UNANSWERED:
-        return sentences(refusal.staff, prompts.drawer_hint(basket.operation, abilities))
-    return refusal.staff
+        return sentences(staff, prompts.drawer_hint(basket.operation, abilities))
+    return staff
 
 
 def _cancelled_torn_tap_text(order: str) -> str:

@@ -46,7 +46,7 @@ def closed_text(closed: int, night: ReaderNight, *, by_office: bool = False) -> 
         text = _("Night {number} is closed. A further sale reopens it, and you must then close it again.")
         return text.format(number=closed)
     if closed == night.number:
-        return sentences(_("The corrections made so far are closed."), _CORRECTIONS)
+        return sentences(_("This register is closed again."), _CORRECTIONS)
     text = _("The office has closed night {number}.") if by_office else _("Night {number} is closed.")
     moved = _("Further sales at this reader count towards night {number}.").format(number=night.number)
     return sentences(text.format(number=closed), _CORRECTIONS if night.is_event_over else moved)

@@ -22,8 +22,9 @@ from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
+from reader.display.variants import in_context
 from reader.orders.intent import Basket, Intent, next_basket
-from reader.orders.operations import CREDIT, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
+from reader.orders.operations import BALANCE_SYNC, CREDIT, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
@@ -38,10 +39,6 @@ NOTICE_S: Final = 5.0
 BALANCE_S: Final = 12.0
 HELP_S: Final = 120.0
 """Long enough for staff and guest to go through disputed purchases."""
-_ONLY_ON: Final = {
-    Operation.VOID: _("Tap the wristband that paid."),
-    Operation.REISSUE: _("Tap the same wristband again to update its balance."),
-}
 
 
 def transient_panel(
@@ -60,7 +57,7 @@ def transient_panel(
             return _red(screen, currency, abilities), RED_S
         case Balance(card=card, account=account):
             table, staff = balance_text.table(account, currency), balance_text.sentence(card, account, currency)
-            amount = currency.format(screen.balance_minor)
+            amount, staff = currency.format(screen.balance_minor), in_context(staff, None, abilities)
             panel = Panel(Light.PLAIN, _("BALANCE"), amount, _("This is your balance."), staff, table=table)
             return panel, BALANCE_S if table else NOTICE_S
         case Amber(notice=TapNotice.TAKE_AWAY, operation=Operation() as operation) if not abilities.can_tap(operation):
@@ -129,7 +126,8 @@ def steady_panel(
             amount, choices = _amount(intent.amount_minor, currency), (Choice.CANCEL,)
             attendee = _("Please tap the same wristband again. You will not be charged twice.")
             staff = _("Tap the SAME wristband again, or cancel. It will not be charged twice.")
-            return Panel(Light.AMBER, _("TAP AGAIN"), amount, attendee, staff, choices)
+            for_guest, for_staff = (in_context(text, intent, abilities) for text in (attendee, staff))
+            return Panel(Light.AMBER, _("TAP AGAIN"), amount, for_guest, for_staff, choices)
         case ConfirmingServed(intent=intent):
             return _confirm_served(intent, currency)
         case _:
@@ -184,7 +182,7 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         how = payment_panels.give_back_text(basket, currency, abilities)
         attendee, staff = _("You will get this amount back."), sentences(how, items, previous)
     elif not by_tap and basket.is_refund:
-        attendee, staff = _("Please pay this amount back."), _("Collect this amount from the guest.")
+        attendee, staff = _("Please repay the refunded deposit."), _("Collect this amount from the guest.")
     elif not by_tap:
         why = prompts.cannot_charge(basket.operation, abilities)
         attendee, staff = _("Please pay."), sentences(why, products_of(basket), previous)
@@ -194,9 +192,12 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         staff = sentences(_("Credit without receipt: this adds to the balance."), previous)
     elif basket.card and basket.is_refund and not pays_guest:
         staff = _("Tap the guest's own wristband.")
+    elif basket.info is BALANCE_SYNC:
+        staff = _("Tap the same wristband again to update its balance.")
+    elif basket.card and basket.operation is Operation.VOID:
+        staff = _("Tap the wristband that paid.")
     elif basket.card:
-        title = _("SYNC BALANCE") if basket.operation is Operation.REISSUE else title
-        staff = _ONLY_ON.get(basket.operation, _("Tap the same wristband as before."))
+        staff = _("Tap the same wristband as before.")
     else:
         staff = sentences(basket.note or products_of(basket), previous)
     staff = sentences(staff, prompts.uncovered_rest(basket, currency, abilities))
@@ -252,7 +253,8 @@ def _green(screen: Green, currency: Currency, cash_increment: int) -> Panel:
 
 
 def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
-    basket, attendee, staff = screen.basket, screen.refusal.attendee, decline_text(screen, abilities)
+    basket, staff = screen.basket, decline_text(screen, abilities)
+    attendee = in_context(screen.refusal.attendee, basket, abilities)
     title, amount = (_("DECLINED"), _amount(basket.amount_minor, currency)) if basket else (_("NOT ACCEPTED"), "")
     if staff == attendee:  # Show a shared message only once.
         staff = _("Do not serve.") if basket and basket.operation is Operation.SALE and not basket.is_refund else ""
@@ -267,12 +269,12 @@ def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
 def _amber(screen: Amber, currency: Currency, abilities: Abilities) -> Panel:
     style = notice_style(screen.notice, screen.operation)
     amount = "" if screen.operation is None else _amount(payment_text.notice_amount_minor(screen), currency)
-    attendee = style.attendee
+    title, attendee = (in_context(text, screen, abilities) for text in (style.title, style.attendee))
     if screen.notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
         attendee = _("If your balance has gone down, please ask at a till.")
     elif screen.notice is TapNotice.CANCELLED and screen.is_paid_by_card:
         attendee = _("You will get this amount back.")
-    return Panel(style.light, style.title, amount, attendee, capitalise(notice_text(screen, currency, abilities)))
+    return Panel(style.light, title, amount, attendee, capitalise(notice_text(screen, currency, abilities)))
 
 
 def _amount(minor: int, currency: Currency) -> str:

@@ -87,7 +87,7 @@ def cannot_charge(operation: Operation, abilities: Abilities) -> str:
     is_equipped = abilities.has_antenna or abilities.is_antenna_lost
     if operation is not Operation.SALE or not is_equipped or abilities.can_tap(operation):
         return ""
-    return _("Wristbands cannot pay here: {reason}.").format(reason=abilities.tap_obstacle(operation))
+    return _("Wristbands cannot be charged here: {reason}.").format(reason=abilities.tap_obstacle(operation))
 
 
 def drawer_hint(operation: Operation | None, abilities: Abilities) -> str:

@@ -16,10 +16,11 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import ABOUT_BYTES, TAP_ID_BYTES, AbortBody, TapBody
 from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, decode_record, record_hash
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
 from reader.orders.operations import (
+    BALANCE_SYNC,
     CASH_DIRECTIONS,
     CREDIT,
     TOP_UP_VOID,
@@ -261,6 +262,8 @@ def _info(tap: Basket | Intent) -> OperationInfo:
         return TOP_UP_VOID
     if tap.operation is Operation.REFUND and tap.order is None:
         return CREDIT
+    if tap.operation is Operation.REISSUE and tap.about and decode_record(tap.about).card == tap.card:
+        return BALANCE_SYNC
     return operation_info(tap.operation, is_refund=tap.is_refund)
 
 

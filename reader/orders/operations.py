@@ -74,6 +74,10 @@ TOP_UP_VOID: Final = OperationInfo(
     "top-up void", _("top-up void of {amount}"), Handover.NOTHING, _("VOID TOP-UP"), _("VOIDED")
 )
 """A payout that takes back all or part of a top-up. No money is returned before its result is shown."""
+BALANCE_SYNC: Final = OperationInfo(
+    "reissue", _("balance sync of {amount}"), Handover.NOTHING, _("SYNC BALANCE"), _("READY TO USE")
+)
+"""A reissue onto the same wristband, which raises its balance to that of its account."""
 CREDIT: Final = OperationInfo(
     "refund",
     _("credit without receipt of {amount}"),

@@ -27,7 +27,7 @@ class BankCardHandler(handler.PaymentHandler):
     repayment_notice = handler.PaymentNotice(
         "only_card",
         _("BY CARD"),
-        _("Please pay this amount back."),
+        _("Please repay the refunded deposit."),
         _("The guest must pay {amount} back: {choose} to charge the guest's card."),
         type_or_touch("type 'card'", label),
     )

@@ -42,7 +42,7 @@ class CashHandler(handler.PaymentHandler):
     repayment_notice = handler.PaymentNotice(
         "only_cash",
         _("IN CASH"),
-        _("Please pay this amount back."),
+        _("Please repay the refunded deposit."),
         _("The guest must pay {amount} back: collect it and {choose}."),
         type_or_touch("type 'cash'", label),
     )

@@ -43,6 +43,7 @@ from mesh.web.http import Request
 from mesh.web.pages import SHARED_FILES
 from reader.display.panel_parts import ScreenState
 from reader.display.translation import Translator
+from reader.display.variants import on_page
 from reader.orders.order_id import ORDER_ID_BYTES
 from reader.payments.table import HANDLERS_BY_COMMAND
 
@@ -125,7 +126,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "unit": unit,
             "amount": digits,
             "attendee": translate(panel.attendee),
-            "staff": translate(panel.staff),
+            "staff": translate(on_page(panel.staff)),
             "choices": panel.choices,
             "offers": [(translate(name), command) for name, command in panel.offers],
             "part": panel.progress,

@@ -85,7 +85,7 @@ def output_alerts() -> Iterator[Alert]:
         if (error := queue.error) is not None:
             yield Alert("output", f"{name} cannot be written ({error.strerror}); {effect}", todo)
         elif queue.stalled_s() >= OUTPUT_STALL_S:
-            yield Alert("output", f"{name} is not being read; {effect}", todo)
+            yield Alert("output", f"{name} is blocked; {effect}", todo)
         elif queue.dropped:
             yield Alert("output", f"{name} fell behind; {effect}")
 

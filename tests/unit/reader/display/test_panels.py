@@ -168,7 +168,8 @@ def test_new_wristband_is_issued_with_what_was_typed_or_with_nothing():
 
 
 def test_correction_is_for_the_wristband_that_was_looked_at(bar):
-    bar.counter.ring(Operation.REISSUE, 2000, bytes(42), b"wristbnd")
+    chip = bar.counter.world.chip()
+    bar.counter.ring(Operation.REISSUE, 2000, max(chip.slots)[:42], chip.card)
     prompt = bar.live.current().panel
     assert (prompt.title, prompt.amount) == ("SYNC BALANCE", "EUR 20.00") and "same wristband" in prompt.staff
 

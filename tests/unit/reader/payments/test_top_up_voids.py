@@ -293,7 +293,8 @@ def test_void_of_a_settled_top_up_needs_a_check_above_the_ceiling(tmp_path):
         chip = site.top_up(till, 50_000)
         till.is_online = bar.is_online = False
         correct(till, 5000)
-        assert decline_reason(till.hold(chip)) is DeclineReason.CHECK_UNANSWERED
+        assert decline_reason(screens := till.hold(chip)) is DeclineReason.CHECK_UNANSWERED
+        assert "This void needs an online check" in told(screens) and "pay out" not in told(screens)
         till.is_online = True
         correct(till, 5000)
         assert notices(till.hold(chip)) == [TapNotice.CHECK_NEEDED]
@@ -342,6 +343,7 @@ def test_top_up_can_be_voided_after_a_cancelled_void_and_a_balance_sync(world, b
             other.hold(chip)
         (shown,) = bar.hold(chip)
         bar.ring(Operation.REISSUE, shown.account.account_minor, shown.account.signed_record[:RECORD_BYTES], chip.card)
+        assert "Sync balance: tap the same wristband" in told(bar.screens[-1:])
         assert greens(bar.hold(chip))
         if spent_minor:
             break

@@ -20,7 +20,7 @@ from tests.support.register.checkout import EUR, Counter, greens, notices, reds
 from tests.support.register.orders import CARD, CASH, WRISTBAND, order, settled, told
 from tests.support.register.tap_scenarios import balance, scenario
 
-REFUND_THE_CARD = "The card was charged: refund it on the card terminal. Refund EUR 20.00 by card."
+REFUND_THE_CARD = "The card was charged: refund it on the card terminal."
 
 
 def charge_card(bar: Counter, operation: Operation = Operation.TOP_UP) -> list[events.Screen]:
