@@ -24,7 +24,6 @@ from mesh.views.wristbands.cases import (
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.other_hands import list_taps
-from mesh.views.wristbands.top_up_voids import find_top_up_voids
 
 Fields: TypeAlias = dict[str, Any]
 
@@ -40,13 +39,8 @@ def history_document(source: CaseSource, card: bytes) -> Fields:
         **_account_fields(card, account),
         "reimbursed_minor": sum(credit.amount_minor for credit in account.borne if not credit.is_top_up),
         "cases": [case.id for case in cases_of(source, card)],
-        "taps": _history_fields(list_taps(source, card), account),
+        "taps": [tap_fields(tap, account) for tap in list_taps(source, card)],
     }
-
-
-def _history_fields(taps: Sequence[BranchTap], account: WristbandAccount) -> list[Fields]:
-    voids = find_top_up_voids((tap.transaction, tap.record) for tap in taps if tap.record is not None)
-    return [{**tap_fields(tap, account), "is_top_up_void": tap.transaction in voids} for tap in taps]
 
 
 def search_document(source: CaseSource, matches: TopUpMatches, history: Fields | None) -> Fields:
@@ -144,6 +138,7 @@ def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
         "balance_minor": None if (record := tap.record) is None else record.balance,
         "moved_to": None if tap.moved_to is None else wristband_number(tap.moved_to),
         "is_valid": transaction.is_posted,
+        "is_top_up_void": tap.is_top_up_void,
         "is_disputed": transaction.written in account.disputed,
     }
 

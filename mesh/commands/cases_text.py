@@ -308,4 +308,4 @@ def _time(time_ms: int | None, pattern: str) -> str:
 
 
 def _operation(tap: Fields) -> str:
-    return "top-up void" if tap.get("is_top_up_void") else operation_label(Operation[tap["operation"].upper()])
+    return operation_label(Operation[tap["operation"].upper()], is_void=tap.get("is_top_up_void", False))

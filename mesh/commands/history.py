@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.inspection import PartlyUnreadableStore, format_time
-from mesh.commands.labels import money_format, operation_label
+from mesh.commands.labels import money_format, total_label
 from mesh.commands.options import EXISTING_DIRECTORY
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.text import format_count
@@ -154,7 +154,7 @@ def _unknown_lines(recovery: RecoveryReport, money: Callable[[int], str]) -> lis
 
 
 def _sums_text(sums: Sequence[OperationTotal], money: Callable[[int], str]) -> str:
-    texts = [f"{total.taps} x {operation_label(total.operation)} ({money(total.amount_minor)})" for total in sums]
+    texts = [f"{total.taps} x {total_label(total.operation)} ({money(total.amount_minor)})" for total in sums]
     return ", ".join(texts) or "no taps"
 
 

@@ -13,10 +13,18 @@ def format_entries(number: int, adjective: str = "log") -> str:
     return format_count(number, f"{adjective} entry", f"{adjective} entries")
 
 
-def operation_label(operation: Operation) -> str:
+def operation_label(operation: Operation, *, is_void: bool = False) -> str:
+    """Name an operation. `is_void` is True for a payout that voids a top-up."""
+    if is_void:
+        return "top-up void"
     return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
 
 
 def money_format(currency: Currency | None) -> Callable[[int], str]:
     """Return the formatter for amounts. It uses minor units while the venue's currency is unknown."""
     return (lambda minor: f"{minor} minor units") if currency is None else currency.format
+
+
+def total_label(operation: Operation) -> str:
+    """Name a sum of taps, in which the voids of top-ups count as payouts."""
+    return "payout or top-up void" if operation is Operation.PAYOUT else operation_label(operation)

@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from mesh.commands.device import describe_device
 from mesh.commands.inspection import format_time
-from mesh.commands.labels import format_entries, money_format, operation_label
+from mesh.commands.labels import format_entries, money_format, operation_label, total_label
 from mesh.core.kinds import Kind, Operation
 from mesh.core.text import format_count
 from mesh.entries.sale import decode_sale
@@ -22,6 +22,7 @@ from mesh.views.cutoff.history import HistoryEntry
 from mesh.views.cutoff.plan import CutoffPlan, CutoffPosition, as_options
 from mesh.views.cutoff.timeline import TimelineRow, build_timeline
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.top_up_voids import is_top_up_void
 
 _Money: TypeAlias = Callable[[int], str]
 _ROWS_AROUND: Final = 10
@@ -77,7 +78,8 @@ def _describe(entry: HistoryEntry, money: _Money) -> str:
     with suppress(PeerError):
         if entry.kind == Kind.TAP and (cards := wristbands_of(entry)):
             tap = decode_tap(entry.body)
-            return f"{operation_label(tap.operation)} {money(tap.amount_minor)}, wristband {wristband_number(cards[0])}"
+            label = operation_label(tap.operation, is_void=is_top_up_void(tap))
+            return f"{label} {money(tap.amount_minor)}, wristband {wristband_number(cards[0])}"
         if entry.kind == Kind.SALE:
             sale = decode_sale(entry.body)
             return f"receipt {sale.number}, {money(sum(tender.amount_minor for tender in sale.tenders))}"
@@ -189,7 +191,7 @@ def _summarise_transactions(transactions: Sequence[Transaction], money: _Money) 
     sums: dict[Operation, list[int]] = {}
     for transaction in {transaction.entry_id: transaction for transaction in transactions}.values():
         sums.setdefault(transaction.named_operation, []).append(transaction.amount_minor)  # A reissue has two sides.
-    return ", ".join(f"{len(each)} x {operation_label(one)} ({money(sum(each))})" for one, each in sorted(sums.items()))
+    return ", ".join(f"{len(each)} x {total_label(one)} ({money(sum(each))})" for one, each in sorted(sums.items()))
 
 
 def _shorten(items: Sequence[str]) -> str:

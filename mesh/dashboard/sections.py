@@ -12,6 +12,7 @@ from mesh.views.monitoring.urgent_updates import UpdateType
 from mesh.views.night.backlogs import describe_updates
 from mesh.views.night.report import (
     Case,
+    CaseTap,
     Courier,
     DeviceState,
     Drawer,
@@ -60,6 +61,10 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Markup
     return tag("table", head, tag("tbody", (tag("tr", (tag("td", cell) for cell in row)) for row in rows)))
 
 
+def _operation(tap: CaseTap) -> str:
+    return "top-up void" if tap.is_top_up_void else tap.operation.replace("_", "-")
+
+
 def cases(report: NightReport) -> Markup:
     def card(case: Case) -> Markup:
         state = tag("mark", "open") if case.resolution is None else tag("span", case.resolution.replace("_", " "))
@@ -69,7 +74,7 @@ def cases(report: NightReport) -> Markup:
                 "li",
                 tag("b", tap.device),
                 tag("span", clock(report, tap.time_ms)),
-                tag("span", f"{tap.operation.replace('_', '-')} {amount(report, tap.amount_minor)}"),
+                tag("span", f"{_operation(tap)} {amount(report, tap.amount_minor)}"),
             )
             for tap in case.taps
         )

@@ -74,6 +74,7 @@ class ConflictTap:
     seq: int
     operation: Operation
     amount_minor: int
+    is_top_up_void: bool = False
 
 
 @dataclass(frozen=True, slots=True)

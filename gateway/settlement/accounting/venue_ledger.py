@@ -50,7 +50,7 @@ from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.register.sales import product_names
 from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.case_status import find_resolution
-from mesh.views.wristbands.cases import assess_cases
+from mesh.views.wristbands.cases import assess_cases, read_tap
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
 
 _UNLIMITED: Final = 2**63 - 1
@@ -260,7 +260,10 @@ class VenueLedger:
 
         def tap(tx: Transaction) -> results.ConflictTap:
             log = logs[tx.log]
-            return results.ConflictTap(log.log_id, log.certificate.name, tx.seq, tx.named_operation, tx.amount_minor)
+            is_void = tx.operation == Operation.PAYOUT and read_tap(source, tx).is_top_up_void
+            return results.ConflictTap(
+                log.log_id, log.certificate.name, tx.seq, tx.named_operation, tx.amount_minor, is_void
+            )
 
         source, posted = self.cases(), []
         for wristband in source.disputed_wristbands():

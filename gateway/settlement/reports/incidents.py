@@ -20,6 +20,7 @@ from gateway.settlement.accounting.results import (
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.report import LISTED_MAX
+from mesh.commands.labels import operation_label
 from mesh.commands.table import format_table
 from mesh.entries.reasons import describe_reason
 from mesh.limits import ACCUSATIONS_PER_READER_MAX, ENTRY_SEQ_MAX
@@ -45,7 +46,7 @@ def case_lines(conflicts: Sequence[PostedConflict], money: MoneyFormat) -> Itera
 
 def _case_cells(conflict: PostedConflict, money: MoneyFormat) -> tuple[str, ...]:
     taps = "; ".join(
-        f"{tap.operation.name.lower().replace('_', '-')} of {money(tap.amount_minor)} at {tap.author}"
+        f"{operation_label(tap.operation, is_void=tap.is_top_up_void)} of {money(tap.amount_minor)} at {tap.author}"
         for tap in conflict.taps
     )
     status = (conflict.resolution or "open").replace("_", " ").capitalize()

@@ -86,7 +86,13 @@ def _needs_decision(case: DoubleSpendCase) -> bool:
 
 def _summarise(case: DoubleSpendCase) -> Case:
     taps = tuple(
-        CaseTap(tap.device, tap.time_ms, tap.transaction.named_operation.name.lower(), tap.transaction.amount_minor)
+        CaseTap(
+            tap.device,
+            tap.time_ms,
+            tap.transaction.named_operation.name.lower(),
+            tap.transaction.amount_minor,
+            tap.is_top_up_void,
+        )
         for tap in (branch.taps[0] for branch in case.branches)
         if tap.time_ms is not None
     )

@@ -230,6 +230,7 @@ class CaseTap:
     time_ms: int
     operation: str
     amount_minor: int
+    is_top_up_void: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis
 from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
+from mesh.core.kinds import Operation
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
@@ -36,6 +37,7 @@ from mesh.views.wristbands.number import DIGITS, wristband_number
 from mesh.views.wristbands.reimbursements import credits_for, net_debit
 from mesh.views.wristbands.reissues import conflicting_reissues, outgoing_reissues, record_after_reissue
 from mesh.views.wristbands.risk import Risk, assess_wristband
+from mesh.views.wristbands.top_up_voids import is_top_up_void
 
 _ID_SUFFIX_DIGITS: Final = 8
 _BRANCH_NAME_DIGITS: Final = 6
@@ -97,6 +99,11 @@ class BranchTap:
         if self.entry is None or self.transaction.is_stand_in:
             return None
         return decode_record(decode_tap(self.entry.body).written[:RECORD_BYTES])
+
+    @property
+    def is_top_up_void(self) -> bool:
+        is_payout = self.transaction.operation == Operation.PAYOUT
+        return is_payout and self.entry is not None and is_top_up_void(decode_tap(self.entry.body))
 
     @property
     def moved_to(self) -> bytes | None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from mesh.core.kinds import Operation
+from mesh.entries.tap_body import TapBody
 from mesh.entries.transaction import MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import WristbandRecord
+from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 
 
 def find_top_up_voids(taps: Iterable[tuple[Transaction, WristbandRecord]]) -> set[Transaction]:
@@ -18,6 +19,13 @@ def find_top_up_voids(taps: Iterable[tuple[Transaction, WristbandRecord]]) -> se
         for txn, record in records.items()
         if txn.operation == Operation.PAYOUT and txn.consumed in by_hash and _is_unspent(by_hash[txn.consumed], record)
     }
+
+
+def is_top_up_void(tap: TapBody) -> bool:
+    """Apply the same rule to a single valid tap, which contains both records."""
+    if tap.operation is not Operation.PAYOUT or not tap.witness:
+        return False
+    return _is_unspent(decode_record(tap.witness[:RECORD_BYTES]), decode_record(tap.written[:RECORD_BYTES]))
 
 
 def _is_unspent(read: WristbandRecord, written: WristbandRecord) -> bool:

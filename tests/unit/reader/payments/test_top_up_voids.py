@@ -6,12 +6,15 @@ from unittest.mock import Mock
 
 import pytest
 
+from mesh.commands.labels import operation_label
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
+from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.register.day import business_days
 from mesh.views.register.z_report import ReportHeading, z_report_lines
+from mesh.views.wristbands.top_up_voids import is_top_up_void
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel, transient_panel
 from reader.orders.intent import Basket
@@ -388,3 +391,14 @@ def test_steps_do_not_avoid_the_check_of_a_settled_top_up(tmp_path, first_minor,
         site.sync(till)
         correct(till, last_top_up(till).amount_minor - 100)
         assert greens(till.hold(chip))
+
+
+def test_office_can_tell_a_void_from_a_payout(bar):
+    chip = top_up(bar)
+    correct(bar, 5000)
+    bar.hold(chip)
+    bar.ring(Operation.PAYOUT, 0)
+    bar.hold(chip)
+    taps = [decode_tap(entry.body) for entry in entries(bar) if entry.kind == Kind.TAP]
+    labels = [operation_label(tap.operation, is_void=is_top_up_void(tap)) for tap in taps]
+    assert labels == ["top-up", "top-up void", "payout"]
