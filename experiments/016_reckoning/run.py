@@ -9,7 +9,8 @@ duplicated; only their signatures are trusted. Without an archive, pass --rules=
 older version of the money rules. Amounts are in the currency's minor unit.
 
 The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md, cases.md and settlement.md. Start
-reading at `audit`. `history_audit.py` implements disputes.md, and `sales_audit.py` sales.md.
+reading at `audit`. `history_audit.py` implements disputes.md, `payout_audit.py` payouts.md, and
+`sales_audit.py` sales.md.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ from nacl.signing import VerifyKey
 
 sys.path.append(str(Path(__file__).parent))  # This file may be loaded by its path.
 import history_audit
+import payout_audit
 import sales_audit
 from history_audit import PAYOUT, REFUND, REISSUE, SALE, VOID, Decision, History, Reimbursement, TopUpCredit
 
@@ -356,6 +358,7 @@ class Ledger:
     """The same, including links (disputes.md). A link is represented by the stored tap whose id it has."""
     claimed: set[tuple[bytes, bytes]] = field(default_factory=set)
     """The records at which a claim can make a case without a double spend."""
+    payouts: list[payout_audit.Payout] = field(default_factory=list)
 
 
 def parse_abort(entry: Entry, _: Log) -> Any:
@@ -454,6 +457,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
     ledger.registers = read_registers(logs, ledger.posted_taps | aborted | aborts.entry_ids)
     if rules >= 4:
         apply_claims(ledger, build_histories(valid_taps, taps), claims)
+        apply_payouts(ledger, logs, trusted)
     else:
         apply_reimbursements(ledger, claims)
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}
@@ -539,6 +543,22 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
         if credit:
             ledger.balances[wristband] += credit
             ledger.accounts["borne_by_venue"] += credit
+
+
+def parse_payout_entry(entry: Entry, log: Log) -> Any:
+    require("manager" in log.device.roles)
+    return parse(entry.body, payout_audit.BODIES[entry.kind])
+
+
+def apply_payouts(ledger: Ledger, logs: dict[bytes, Log], trusted: set[bytes]) -> None:
+    """Debit the bank payouts and donations (rules 4)."""
+    parsed = parse_valid(parse_payout_entry, select_entries(logs, CONTROL, *payout_audit.BODIES))
+    signed = (payout_audit.Signed(entry.kind, entry.id, body, entry.id in trusted) for (entry, _), body in parsed)
+    ledger.payouts = list(payout_audit.find_payouts(signed))
+    for payout in ledger.payouts:
+        if payout.debit:
+            ledger.balances[payout.wristband] -= payout.debit
+            ledger.accounts[payout.account] -= payout.debit
 
 
 def find_uncorroborated(valid_taps: list[Tap], revoked: set[int]) -> set[bytes]:
@@ -776,6 +796,11 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
         "registers": {name: register.report() for name, register in registers.items()},
         "double_spends": double_spends,
         "linked_double_spends": [{"card": wristband.hex(), "record": consumed.hex()} for wristband, consumed in linked],
+        "payouts": [
+            {"id": one.id.hex(), "run": one.run.hex(), "card": one.wristband.hex(), "amount": one.amount}
+            | {"account": one.account, "state": one.state}
+            for one in ledger.payouts
+        ],
         "balances": {wristband.hex(): balance for wristband, balance in sorted(ledger.balances.items())},
     }
     print(json.dumps(report, indent=2))

@@ -46,6 +46,8 @@ class OutboxPage:
 class LocalLedger(SqliteLedger):
     """A ledger that writes each tap's posted amount to an outbox. Not thread-safe."""
 
+    posts_bank_payouts = False  # Backends have no event for them, so they must not get the losses that they cause.
+
     def __init__(self, path: Path, root: VenueRoot) -> None:
         super().__init__(path, root)
         # Commits need no fsync: entries lost in a power cut are posted again from the logs.
@@ -142,7 +144,7 @@ def _stored_rules(path: Path, root: VenueRoot) -> int | None:
 
 
 def _adopt_current_rules(path: Path, root: VenueRoot) -> None:
-    """Avoid a rebuild that would change only the stock, which backends do not receive."""
+    """Avoid a rebuild that would change only the stock and bank payouts, which backends do not receive."""
     db = open_database(path, root.venue_id)
     try:
         with transaction(db):

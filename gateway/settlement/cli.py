@@ -22,6 +22,7 @@ from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.reports.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
+from gateway.settlement.reports.summary import closing_summary, summary_fields, summary_lines
 from gateway.settlement.reports.takings_command import show_takings
 from gateway.settlement.storage.store import LedgerStore
 from mesh.commands.options import check_csv_outputs, decimal_comma_option
@@ -161,6 +162,17 @@ def show(directory: Path, as_json: bool) -> None:
                 echo(json.dumps(ledger_report(ledger)))
                 return
             echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), store.contacts()))
+
+
+@settlement.command()
+@_DIRECTORY
+@_JSON
+def summary(directory: Path, as_json: bool) -> None:
+    """Show the closing summary: what guests paid in, and where it went. Works while the service runs."""
+    with exit_on_error():
+        with _locate(directory).read() as ledger:
+            closing = closing_summary(ledger)
+        echo_lines([json.dumps(summary_fields(closing))] if as_json else summary_lines(closing))
 
 
 settlement.add_command(show_takings)

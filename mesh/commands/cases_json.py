@@ -24,6 +24,7 @@ from mesh.views.wristbands.cases import (
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.other_hands import list_taps
+from mesh.views.wristbands.payouts import SignedPayout
 
 Fields: TypeAlias = dict[str, Any]
 
@@ -40,6 +41,20 @@ def history_document(source: CaseSource, card: bytes) -> Fields:
         "reimbursed_minor": sum(credit.amount_minor for credit in account.borne if not credit.is_top_up),
         "cases": [case.id for case in cases_of(source, card)],
         "taps": [tap_fields(tap, account) for tap in list_taps(source, card)],
+        "payouts": [_payout_fields(source, payout) for payout in account.payouts],
+    }
+
+
+def _payout_fields(source: CaseSource, payout: SignedPayout) -> Fields:
+    return {
+        "id": payout.id.hex(),
+        "run": payout.body.run.hex(),
+        "claim": payout.body.claim.hex(),
+        "method": payout.body.method.name.lower(),
+        "amount_minor": payout.body.amount_minor,
+        "state": payout.state.value,
+        "manager": source.genesis(payout.log).certificate.name,
+        "time_ms": payout.time_ms,
     }
 
 

@@ -106,11 +106,23 @@ def history_lines(history: Fields) -> Iterator[str]:
     yield ""
     yield from format_table([("Tap", "Time", "Device", "Type", "Amount", "Chip balance"), *rows], "<<<<>><")
     yield ""
+    if payouts := [_payout_row(payout, money) for payout in history["payouts"]]:
+        yield from format_table([("Payout", "Time", "Manager", "Type", "Amount", "State"), *payouts], "<<<<><")
+        yield ""
     if history["cases"]:
         yield f"Cases: {', '.join(history['cases'])}. For details: tapmesh cases show {number}"
     yield "To credit purchases that were not the guest's, or a missing top-up, run at the office:"
     yield f"  tapmesh cases resolve {number} credit --from TAP"
     yield f"  tapmesh cases credit-top-up {number} AMOUNT --till NAME"
+
+
+def _payout_row(payout: Fields, money: _Money) -> tuple[str, ...]:
+    return (
+        *(payout["id"], _time(payout["time_ms"], "%Y-%m-%d %H:%M:%S"), payout["manager"]),
+        "donation" if payout["method"] == "donation" else "bank payout",
+        money(payout["amount_minor"]),
+        payout["state"].replace("_", " "),
+    )
 
 
 def _history_row(tap: Fields, money: _Money) -> tuple[str, ...]:

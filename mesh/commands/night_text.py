@@ -32,6 +32,8 @@ _PLACE_LABELS: Final = {
     "on phones": "sales not settled: on courier phones",
     "at the gateway": "sales not settled: at the gateway",
     "in the ledger": "sales settled",
+    "bank payouts": "paid to bank accounts",
+    "donations": "donated",
 }
 _STATE_LABELS: Final = {BY_COURIER: "awaiting a courier"} | {state: state.replace("_", " ") for state in DeviceState}
 

@@ -49,7 +49,9 @@ class ReversalReason(IntEnum):
     CANCELLED = 0
     """The payout was never released. This has no effect if it was."""
     RETURNED = 1
-    """The guest did not get the money: the bank returned or rejected the transfer, or never received it."""
+    """The bank returned the transfer."""
+    WITHDRAWN = 2
+    """The payout was released, but its file never reached the bank, or the bank rejected the whole file."""
 
 
 class PayoutRef(NamedTuple):
@@ -163,7 +165,7 @@ def decode_payout_reversal(body: bytes) -> PayoutReversal:
         case [card, payout_id, reason] if (
             is_bytes_of(card, WRISTBAND_ID_BYTES)
             and is_bytes_of(payout_id, ID_BYTES)
-            and is_int_in(reason, ReversalReason.CANCELLED, ReversalReason.RETURNED)
+            and is_int_in(reason, min(ReversalReason), max(ReversalReason))
         ):
             return PayoutReversal(card, payout_id, ReversalReason(reason))
         case _:

@@ -36,9 +36,10 @@ def is_committed_on_cancel(intent: Intent) -> bool:
 
 
 def has_moved_on(opened: OpenIntent, presented: PresentedWristband) -> bool:
-    """Return True if a credit counts as paid, but its wristband has been replaced since."""
-    is_replaced = presented.standing is not None and presented.standing.replaced_by is not None
-    return is_replaced and opened.committed and is_committed_on_cancel(opened.intent)
+    """Return True if a credit counts as paid, but its wristband has been replaced or paid out since."""
+    known = presented.standing
+    is_closed = known is not None and (known.replaced_by is not None or known.is_paid_out)
+    return is_closed and opened.committed and is_committed_on_cancel(opened.intent)
 
 
 def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> Transition:
@@ -55,7 +56,7 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
 def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: TapContext) -> TornTapVerdict:
     """Resolve a torn tap. A wristband that lacks a credit proves nothing if another copy is known to have it."""
     verdict, known = resolve(intent, presented.view), presented.standing
-    if intent.info is TOP_UP_VOID and known is not None and (known.replaced_by or known.sibling):
+    if intent.info is TOP_UP_VOID and known is not None and (known.replaced_by or known.sibling or known.is_paid_out):
         return TornTapVerdict.SPENT_ELSEWHERE  # A replacement or a copy has the money, and none was returned yet.
     if intent.operation in CREDITS and verdict in {TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE}:
         standing = context.standing_after(intent)

@@ -4,7 +4,7 @@ The first check that fails gives the reason:
 
 1. The device has a venue configuration and the role that the operation requires.
 2. The wristband is readable and belongs to this event, and its record belongs to this chip.
-3. The replicated logs do not show the wristband to be replaced, blocked, rolled back or cloned.
+3. The replicated logs do not show the wristband to be replaced, paid out, blocked, rolled back or cloned.
 4. The amount is within the per-tap cap and the balance. Only a blank wristband can be issued.
 5. The till is within its top-up and payout caps (:mod:`mesh.views.wristbands.caps`), which also apply online.
 6. The wristband is within its offline limits (:mod:`reader.wristbands.offline_limits`), or the settlement service has
@@ -74,6 +74,7 @@ class DeclineReason(Enum):
     ALLOWANCE_USED_UP = "allowance_used_up"
     SPENT_ELSEWHERE = "spent_elsewhere"
     REPLACED = "replaced"
+    PAID_OUT = "paid_out"
     NOTHING_TO_PAY_OUT = "nothing_to_pay_out"
     NOTHING_TO_CORRECT = "nothing_to_correct"
     USED_SINCE = "used_since"
@@ -153,6 +154,7 @@ def authorise(
             _("This bar is not ready yet. Nothing was charged."),
         )
     refusal = _check_role(tap, device) or check_wristband(presented, terms, name_of) or _check_tap_cap(tap, terms)
+    refusal = refusal or _check_payout_in_doubt(tap, presented)
     if refusal is not None:
         return refusal
     try:
@@ -252,6 +254,9 @@ def _check_standing(
         text = _("Do not serve. Keep this wristband for its owner: it has been replaced.")
         refusal = with_evidence(DeclineReason.REPLACED, text, "balance moved", standing.replaced_by)
         return replace(refusal, attendee=_("This wristband has been replaced. Please ask at a till."))
+    if standing.is_paid_out:
+        text = _("Do not serve or pay out. This wristband's balance was paid to a bank account or donated.")
+        return TapRefusal(DeclineReason.PAID_OUT, text, _("This wristband's balance has been paid out."))
     if standing.status is WristbandStatus.HELD:
         return _blocked(presented.card, standing, terms, name_of)
     if standing.is_rejected_copy:
@@ -288,6 +293,13 @@ def _blocked(
     else:  # Its balance came from a wristband that was replaced twice.
         text = _("Do not serve. Send the guest to a till: this wristband is blocked.")
     return TapRefusal(DeclineReason.HELD, text, taps=taps, detail=detail)
+
+
+def _check_payout_in_doubt(tap: TapRequest, presented: PresentedWristband) -> TapRefusal | None:
+    if tap.operation is not Operation.PAYOUT or presented.standing is None or not presented.standing.in_doubt_minor:
+        return None
+    text = _("Do not pay out. Send the guest to the office: this balance may have been paid to a bank account.")
+    return TapRefusal(DeclineReason.PAID_OUT, text, _("Please ask at the office."))
 
 
 def _check_tap_cap(tap: TapRequest, terms: VenueTerms) -> TapRefusal | None:

@@ -190,6 +190,7 @@ REISSUE_REASONS: Final = frozenset(
         DeclineReason.UNREADABLE,
         DeclineReason.WORN_OUT,
         DeclineReason.REPLACED,
+        DeclineReason.PAID_OUT,
     }
 )
 """Declines after which a wristband is unusable, but its account can move to a new one."""
@@ -205,6 +206,6 @@ def statement_for_refusal(
     if Role.TILL not in roles or refusal.reason not in REISSUE_REASONS:
         return EMPTY_STATEMENT
     account = account_of(presented)
-    is_moved = refusal.reason is DeclineReason.REPLACED and account.movable_minor <= 0
+    is_moved = refusal.reason in {DeclineReason.REPLACED, DeclineReason.PAID_OUT} and account.movable_minor <= 0
     is_rejected = presented.standing is not None and presented.standing.is_rejected_copy
     return EMPTY_STATEMENT if is_moved or is_rejected else account

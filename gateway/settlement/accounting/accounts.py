@@ -3,7 +3,8 @@
 Fast path: a wristband whose taps are all valid is stored as running sums, plus a fingerprint per tap. An independent
 new tap (`ledger.is_independent`) is added to the sums, at a cost that does not grow with the
 ledger. Any other change marks the wristband dirty, and it is recomputed from all its taps. A wristband with an invalid
-tap, a double spend or a reimbursement is stored as individual posting lines.
+tap, a double spend or a reimbursement is stored as individual posting lines. A bank payout leaves the sums in use, and
+adds only its line in the account for transfers or donations.
 
 An overdraft is a loss, or in suspense while entries are missing. Later entries can change which, so overdrafts are
 classified only when totals are requested.
@@ -64,7 +65,11 @@ class WristbandAccounts:
         """Add independent new taps to the running sums. Mark the wristbands of all other new taps dirty."""
         ingest, dirty, checked = self._ingest, self._ingest.dirty, self._checks.wristbands()
         ingest.invalidate_aborted_taps()
-        dirty.update(wristband for wristband in ingest.new_taps if wristband in checked or wristband in ingest.claims)
+        dirty.update(
+            wristband
+            for wristband in ingest.new_taps
+            if wristband in checked or wristband in ingest.claims or wristband in ingest.payouts
+        )
         wristbands = sorted(ingest.new_taps.keys() - dirty)
         stored = {sums[0]: sums for sums in self._rows.sums(wristbands)}
         added: list[WristbandSums] = []
@@ -112,11 +117,13 @@ class WristbandAccounts:
 
     def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: ledger.WristbandPostings) -> None:
         sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
+        lines = postings.lines
         if postings.is_plain:
             fingerprints = b"".join(map(ledger.tap_fingerprint, transactions))
             for (_, account), amount in postings.lines.items():
-                sums[_COLUMN[account]] += amount
-        lines = {} if postings.is_plain else postings.lines
+                if account in _COLUMN:
+                    sums[_COLUMN[account]] += amount
+            lines = {key: amount for key, amount in lines.items() if key[1] not in _COLUMN}
         self._rows.write_books((wristband, sums, fingerprints), lines, postings.conflicts)
 
     # -- Reading ---------------------------------------------------------------------------------------------------
@@ -153,8 +160,10 @@ class WristbandAccounts:
 
     def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
         ingest, rules = self._ingest, self._logs.rules_version()
-        claims = ingest.claims.get(wristband, ())
-        return ledger.compute_postings(transactions, self._logs.contexts, ingest.aborts, self._logs.tap, claims, rules)
+        claims, payouts = ingest.claims.get(wristband, ()), ingest.payouts.of(wristband)
+        return ledger.compute_postings(
+            transactions, self._logs.contexts, ingest.aborts, self._logs.tap, claims, rules, payouts
+        )
 
     def _transactions(self, wristband: bytes) -> list[Transaction]:
         logs = self._logs.contexts

@@ -4,6 +4,7 @@
 |---|---|
 | a double spend blocks the wristband, or its account was also reissued to another | HELD (blocked) |
 | a manager unblocked another copy, and rejected this record | HELD |
+| the balance was paid to a bank account or donated | ALLOWED, but nothing |
 | a valid tap has consumed the record | SPENT |
 | no known tap wrote the record | undecided: its entry has not arrived |
 | the tap that wrote the record is invalid | NOT_COUNTED |
@@ -29,6 +30,7 @@ from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
+from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +98,8 @@ def decide_check(
     presented = record_hash[:HASH_PREFIX_BYTES]
     if blocking_conflicts(account) or is_reissued_twice or presented in rejected_records(account):
         return CheckDecision(CheckVerdict.HELD)
+    if paid_out_minor(account.payouts):
+        return CheckDecision(CheckVerdict.ALLOWED)
     if any(tx.consumed == presented for tx in account.counted):
         return CheckDecision(CheckVerdict.SPENT)
     if not any(tx.written == presented for tx in account.counted):
@@ -110,6 +114,7 @@ def decide_check(
 
 def decide_reissue(account: WristbandAccount, reserved_minor: int) -> CheckDecision:
     """Decide how much of an account a till may move to a new wristband."""
+    reserved_minor += in_doubt_minor(account.payouts)
     return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, AMOUNT_MINOR_MAX)))
 
 

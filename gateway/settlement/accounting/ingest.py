@@ -13,7 +13,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -36,8 +36,13 @@ from mesh.core.chain import BrokenLink, EntryBatch, Genesis, parse_genesis, spli
 from mesh.core.codec import decode_unchecked
 from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, Position, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
+from mesh.core.kinds import Role
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
+from mesh.core.tables import Tables
+from mesh.entries.bank_payout import PAYOUT_KINDS
+from mesh.entries.fields import TIME_MS
+from mesh.entries.rules import RULES_BANK_PAYOUTS
 from mesh.entries.tap_body import AbortBody, decode_abort
 from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.errors import PeerError
@@ -45,6 +50,7 @@ from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
 from mesh.views.wristbands.account import ReimbursementClaim
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
+from mesh.views.wristbands.payouts import EntryPosition, PayoutsView
 
 # These quarantine reasons are stored in ledgers and compared by audits, so their wording must not change.
 TOO_MANY_CHECKS: Final = f"its log asked more than {CHECKS_PER_LOG_MAX} questions; this one is not answered"
@@ -54,7 +60,16 @@ BAD_SIGNATURE: Final = "its signature does not verify, though a later entry vouc
 class LedgerIngest:
     """Stores batches in the open transaction, and collects the changes for `WristbandAccounts` to post."""
 
-    def __init__(self, rows: LedgerRows, root: VenueRoot, logs: LedgerLogs, checks: OnlineCheckTable) -> None:
+    def __init__(
+        self,
+        rows: LedgerRows,
+        root: VenueRoot,
+        logs: LedgerLogs,
+        checks: OnlineCheckTable,
+        *,
+        posts_payouts: bool = True,
+    ) -> None:
+        self._posts_payouts = posts_payouts
         self._checks = checks
         self._rows = rows
         self._root = root
@@ -78,19 +93,33 @@ class LedgerIngest:
         """All reimbursement claims and managers' decisions, by wristband. They are few enough to keep in memory."""
         for row in rows.held(ClaimRow):
             self.claims[row.card].append(ReimbursementClaim(*row[1:]))
+        self.payouts = PayoutsView(
+            Tables(),
+            lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
+            lambda: logs.rules_version() >= RULES_BANK_PAYOUTS,
+        )
         self._load_decisions()
         self._releases = list(checks.stored_releases())
         """Releases of approvals that the next upload applies, each with the number of its log."""
 
     def _load_decisions(self) -> None:
-        """Read the decisions from the managers' logs, and have the next upload recompute their wristbands.
+        """Read the managers' decisions and payouts, and have the next upload recompute the decided wristbands.
 
         An older version stores decisions without posting them. This catches up without rebuilding the ledger.
         """
-        for log, entry in self._logs.manager_entries(MANAGER_CLAIM_KINDS):
-            decision = entry.seq, entry.id, entry.kind, entry.body
-            for wristband, claim in classify_entries(log, [decision], self._root).claims:
+        for log, entry in self._logs.manager_entries({*MANAGER_CLAIM_KINDS, *PAYOUT_KINDS}):
+            contents = classify_entries(log, [(entry.seq, entry.id, entry.kind, entry.body)], self._root)
+            for wristband, claim in contents.claims:
                 self._add_claim(wristband, claim)
+            self._add_payouts(log, contents, {entry.id: entry.time_ms})
+
+    def _add_payouts(self, log: LedgerLog, contents: LogContents, times_ms: Mapping[bytes, int]) -> list[bytes]:
+        """Return the wristbands concerned. `times_ms` has the entries' timestamps by id."""
+        wristbands: list[bytes] = []
+        for body, seq, entry_id in contents.payouts if self._posts_payouts else ():
+            position = EntryPosition(log.number, seq, entry_id[:HASH_PREFIX_BYTES])
+            wristbands += self.payouts.add(body, position, times_ms[entry_id])
+        return wristbands
 
     def ingest_all(self, batches: Sequence[OfferedBatch]) -> list[BatchResult]:
         """Call :meth:`ingest` for each batch of an upload."""
@@ -135,7 +164,7 @@ class LedgerIngest:
                 contents = classify_batch(log, batch, self._root)
                 head.sum_minor += signed_sales_minor(tx for _, tx in contents.transactions)
                 if first >= known:
-                    self._apply(log, contents)
+                    self._apply(log, batch, contents)
                 tip = batch.tip_id
             replayed.update(entry_id for entry_id, _ in chain)
 
@@ -207,7 +236,7 @@ class LedgerIngest:
         self.usage.charge(log, new)
         self._rows.add_entries(log.number, new.first_seq, new.ids, new.entries)
         contents = classify_batch(log, new, self._root)
-        self._apply(log, contents)
+        self._apply(log, new, contents)
         if self._logs.track_if_revoked(log, new.first_seq, new.prev, list(new.ids)):
             self._invalidate_log(log, 0)
         head = parent if parent is not None else BranchHead(0, Position(0, new.ids[0]), 0, 0)
@@ -216,7 +245,7 @@ class LedgerIngest:
         self._logs.advance(log, head, len(new.ids))
         return BatchResult(BatchStatus.ACCEPTED, stored=len(new.ids), known=known, set_aside=len(contents.quarantined))
 
-    def _apply(self, log: LedgerLog, contents: LogContents) -> None:
+    def _apply(self, log: LedgerLog, batch: EntryBatch, contents: LogContents) -> None:
         self._rows.add_taps(contents.transactions)
         if self._logs.is_fully_trusted(log):
             for wristband, tx in contents.transactions:
@@ -230,6 +259,9 @@ class LedgerIngest:
             self._invalidate_aborted(log, abort)
         for wristband, claim in contents.claims:
             self._add_claim(wristband, claim)
+        if contents.payouts:
+            times_ms = {entry_id: fields[TIME_MS] for entry_id, fields in zip(batch.ids, batch.fields, strict=True)}
+            self.dirty.update(self._add_payouts(log, contents, times_ms))
         rules = self._logs.rules_version()
         for proof in contents.forks:
             self._apply_fork_proof(proof)
@@ -239,7 +271,7 @@ class LedgerIngest:
             self._logs.apply_manager_entry(log, *manager_entry)
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
-            self.dirty.update(self.claims)
+            self.dirty.update(self.claims, self.payouts.wristbands())
             for revoked in self._logs.revoked_logs():
                 self._invalidate_log(revoked, 0)
         if contents.revocations or contents.manager_entries:
@@ -308,6 +340,8 @@ class LedgerIngest:
     def _invalidate_log(self, log: LedgerLog, from_seq: int) -> None:
         """Mark dirty every wristband that depends on the log's entries from `from_seq` on."""
         self.dirty.update(self._rows.cards_of_log(log.number, from_seq))
+        if Role.MANAGER in log.certificate.roles:
+            self.dirty.update(self.payouts.wristbands_of_log(log.number))
         for wristband, claims in self.claims.items():
             if any(claim.log == log.number and claim.seq >= from_seq for claim in claims):
                 self.dirty.add(wristband)

@@ -12,6 +12,8 @@ venue owes to wristband holders; "suspense" is money that cannot be attributed t
 | reissue, on the new wristband | moved | card liability |
 | reissue, on the replaced wristband | card liability | moved |
 | reimbursement, credit for a missing top-up | borne by venue | card liability |
+| bank payout | card liability | bank payouts |
+| donation | card liability | donations |
 | overdraft with a complete history | loss | card liability |
 | overdraft while entries are missing | suspense | card liability |
 
@@ -33,6 +35,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
+from mesh.entries.bank_payout import PayoutMethod
 from mesh.entries.rules import RULES_INITIAL
 from mesh.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
 from mesh.entries.tap_validation import LogAuthor, abort_applies
@@ -45,6 +48,7 @@ from mesh.views.wristbands.history import TapRecords
 from mesh.views.wristbands.losses import suspense_transactions
 from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.views.wristbands.packed_transactions import PARENT_OF_READ
+from mesh.views.wristbands.payouts import SignedPayout
 
 
 class Account(IntEnum):
@@ -59,7 +63,11 @@ class Account(IntEnum):
     """The clearing account for reissues, which nets to zero."""
     BORNE_BY_VENUE = 7
     """Reimbursements to the owners of cloned wristbands."""
+    BANK_PAYOUTS = 8
+    DONATIONS = 9
 
+
+PAYOUT_ACCOUNTS: Final = frozenset({Account.BANK_PAYOUTS, Account.DONATIONS})
 
 CONTRA_ACCOUNT: Final[dict[int, Account]] = {
     Operation.ISSUE: Account.TOP_UP_CASH,
@@ -146,7 +154,7 @@ class WristbandPostings:
 
     @property
     def is_plain(self) -> bool:
-        """True if running sums can represent the lines: no invalid tap, double spend or reimbursement."""
+        """True if running sums can represent the taps: no invalid tap, double spend or reimbursement."""
         return not (self.account.uncounted or self.conflicts or self.account.borne)
 
     @property
@@ -162,8 +170,9 @@ def compute_postings(
     load_tap: Callable[[Transaction], TapBody],
     claims: Iterable[ReimbursementClaim] = (),
     rules: int = RULES_INITIAL,
+    payouts: tuple[SignedPayout, ...] = (),
 ) -> WristbandPostings:
-    """Compute a wristband's postings from all its transactions and reimbursement claims.
+    """Compute a wristband's postings from all its transactions, reimbursement claims and bank payouts.
 
     `load_tap` returns the body of a transaction's entry. `rules` is the venue's rules version.
     """
@@ -183,12 +192,23 @@ def compute_postings(
 
     invalid_ids = {tx.entry_id for tx in aborted | untrusted}
     account = apply_rules(
-        rules, transactions, invalid_ids, valid_claims, is_revoked=lambda log: logs[log].is_revoked, read=read
+        rules,
+        transactions,
+        invalid_ids,
+        valid_claims,
+        is_revoked=lambda log: logs[log].is_revoked,
+        read=read,
+        payouts=payouts,
     )
     lines: PostingLines = {}
     for reimbursement in account.borne:
         lines[reimbursement.entry_id, Account.BORNE_BY_VENUE] = reimbursement.amount_minor
         lines[reimbursement.entry_id, Account.CARD_LIABILITY] = -reimbursement.amount_minor
+    for payout in payouts:
+        if payout.debit_minor:
+            contra = Account.DONATIONS if payout.body.method is PayoutMethod.DONATION else Account.BANK_PAYOUTS
+            lines[payout.id, Account.CARD_LIABILITY] = payout.debit_minor
+            lines[payout.id, contra] = -payout.debit_minor
     for tx in account.counted:
         _post(lines, tx, Account.CARD_LIABILITY)
     for tx in suspense_transactions(account, aborted):

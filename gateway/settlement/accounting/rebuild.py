@@ -18,10 +18,10 @@ from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
 from mesh.errors import PeerError
 
-POSTING_RULES_VERSION: Final = 4
+POSTING_RULES_VERSION: Final = 5
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
 TAP_RULES_VERSION: Final = 3
-"""The oldest version that posts and quarantines entries as the current one does."""
+"""The oldest version that posts and quarantines entries as the current one does, except for bank payouts."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final
+from typing import ClassVar, Final
 
 from gateway.settlement.accounting import closing, results
 from gateway.settlement.accounting.accounts import WristbandAccounts
@@ -63,6 +63,8 @@ class VenueLedger:
     must be discarded. Amounts are in the currency's minor unit, and `card` means a wristband id.
     """
 
+    posts_bank_payouts: ClassVar[bool] = True
+
     def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
         self._rows = rows
         self.root = root
@@ -70,10 +72,14 @@ class VenueLedger:
         """A random 16-byte id that changes when the ledger is restored."""
         self._logs = LedgerLogs(rows, root)
         self._checks = OnlineCheckTable(rows, self._logs)
-        self._ingest = LedgerIngest(rows, root, self._logs, self._checks)
+        self._ingest = LedgerIngest(rows, root, self._logs, self._checks, posts_payouts=self.posts_bank_payouts)
+        self.payouts = self._ingest.payouts
+        """The bank payouts and donations, in memory."""
         self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks)
         self._stock = LedgerStock(rows, self._logs)
-        self.is_up_to_date = has_current_postings(rows, self._logs)
+        self.is_up_to_date = has_current_postings(rows, self._logs) and not (
+            self.needs_rebuild and self.payouts.wristbands()
+        )
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""
         self._unverified = VerificationQueue(rows, self._logs, self._ingest)
 

@@ -7,7 +7,7 @@ from dataclasses import asdict
 from typing import Final
 
 from gateway.settlement.accounting.drawers import drawer_fields
-from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.ledger import PAYOUT_ACCOUNTS, Account
 from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.results import LedgerTotals, PostedConflict
 from gateway.settlement.accounting.venue_ledger import VenueLedger
@@ -28,7 +28,11 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
     return {
         **ledger_counts(totals),
         "epoch": ledger.epoch.hex(),
-        "accounts": {account.name.lower(): totals.accounts[account] for account in Account},
+        "accounts": {
+            account.name.lower(): totals.accounts[account]
+            for account in Account
+            if totals.accounts[account] or account not in PAYOUT_ACCOUNTS
+        },
         "sales_minor": -totals.accounts[Account.VENUE_SALES],
         "balanced": totals.balanced,
         "heads": [

@@ -89,10 +89,12 @@ def _reconciliation_lines(totals: LedgerTotals, credited_minor: int, money: Mone
         "+ In suspense": accounts[Account.SUSPENSE],
         "+ Unmatched transfers to replacement wristbands": accounts[Account.MOVED],
     }
+    payouts = {"- Bank payouts": -accounts[Account.BANK_PAYOUTS], "- Donations": -accounts[Account.DONATIONS]}
     amounts = {
         "  Top-ups less payouts": accounts[Account.TOP_UP_CASH],
         **{label: amount_minor for label, amount_minor in additions.items() if amount_minor},
         "- Wristband sales less refunds": -accounts[Account.VENUE_SALES],
+        **{label: amount_minor for label, amount_minor in payouts.items() if amount_minor},
         "= Owed to guests": -accounts[Account.CARD_LIABILITY],
     }
     yield from format_table(((label, money(amount_minor)) for label, amount_minor in amounts.items()), "<>")

@@ -152,10 +152,10 @@ def takings_rows(
 
 
 def wristband_rows(balances: Mapping[bytes, int], currency: Currency) -> Iterator[Sequence[str]]:
-    """Yield a CSV header and the wristband balances, largest first."""
-    yield ("wristband", "left")
-    for wristband, left_minor in sorted(balances.items(), key=lambda item: (-item[1], item[0])):
-        yield wristband_number(wristband), format_plain_amount(left_minor, currency)
+    """Yield a CSV header and the wristband balances, largest first. The column `left` sums to what guests are owed."""
+    yield ("wristband", "left", "overdrawn")
+    for wristband, balance_minor in sorted(balances.items(), key=lambda item: (-item[1], item[0])):
+        yield wristband_number(wristband), *_format_all((max(0, balance_minor), max(0, -balance_minor)), currency)
 
 
 def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str, object]:

@@ -22,6 +22,8 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.DOUBLE_SPEND: _DECIDE,
     LossReason.REPLACED_WRISTBAND: "The bar is still paid. Readers decline the old wristband once they have synced.",
     LossReason.REISSUED_TWICE: _DECIDE,
+    LossReason.PAID_OUT: "The bar is still paid. Readers decline the wristband once they have synced.",
+    LossReason.PAID_OUT_TWICE: "Cancel one of the payouts at the office, unless the bank has made both.",
     LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups in the settlement report.",
     LossReason.UNEXPLAINED: "Look for an interrupted top-up of that wristband, and check that till's drawer.",
     LossReason.MISSING_ENTRIES: "Connect the tills that have not synced, or send a courier. This then clears.",

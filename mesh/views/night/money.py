@@ -90,7 +90,11 @@ def money_section(
     return MoneySection(
         devices=_money_by_device(holdings, amounts),
         places=places,
-        totals=_totals(_sum_stored(amounts.stored), places, losses, cases),
+        totals=replace(
+            _totals(_sum_stored(amounts.stored), places, losses, cases),
+            bank_payouts_minor=wristbands.bank_payouts_minor,
+            donations_minor=wristbands.donations_minor,
+        ),
         drawers=tuple(drawers),
         losses=tuple(shorten_losses(losses)),
         problems=(

@@ -196,6 +196,8 @@ class EventTotals:
     """Sales less refunds by cash, card and voucher."""
     missing_sales_minor: int = 0
     """The sales in `MoneyPlaces` whose entries are not stored, so that its balances still include them."""
+    bank_payouts_minor: int = 0
+    donations_minor: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -354,7 +356,9 @@ class NightReport:
     def money_places(self) -> dict[str, int]:
         """Return where the money is, with each amount in one place. For the event, `money_sources` has the same sum."""
         on_wristbands_minor = max(0, self.money.on_wristbands_minor - self.totals.missing_sales_minor)
-        return {"on wristbands": on_wristbands_minor, **self.sales_places()}
+        payouts = {"bank payouts": self.totals.bank_payouts_minor, "donations": self.totals.donations_minor}
+        paid_out = {place: amount_minor for place, amount_minor in payouts.items() if amount_minor}
+        return {"on wristbands": on_wristbands_minor, **self.sales_places(), **paid_out}
 
     def money_sources(self) -> dict[str, int]:
         """Return who paid for the balances and sales. The venue pays for what is lost or in suspense."""

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from functools import cache
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.entries.bank_payout import PayoutMethod
 from mesh.entries.fields import BODY
 from mesh.entries.tap_body import TapBody, decode_tap
 from mesh.entries.transaction import MOVED_AWAY, Transaction
@@ -30,6 +31,8 @@ class WristbandFindings:
     """The sum of the positive balances, which the venue owes to its guests."""
     with_gaps: list[bytes]
     """The wristbands with a tap that read a record which no stored tap wrote."""
+    bank_payouts_minor: int
+    donations_minor: int
     losses: list[AttributedLoss] = field(default_factory=list)
     unposted: defaultdict[bytes, dict[bytes, int]] = field(default_factory=lambda: defaultdict(dict))
     """The seqs of the aborted, repeated and unfounded taps, by log id and entry id prefix."""
@@ -59,8 +62,14 @@ class TapReader:
 
 def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindings:
     views, log_ids = holdings.views, reader.log_ids
-    overview = scan_wristbands(views.tables, views.trust)
-    findings = WristbandFindings(overview.plain_minor, overview.plain_with_gaps)
+    paid_out, donations_minor = Counter[bytes](), 0
+    for payout in views.cards.payouts.all():
+        paid_out[payout.body.card] += payout.debit_minor
+        donations_minor += payout.debit_minor if payout.body.method is PayoutMethod.DONATION else 0
+    overview = scan_wristbands(views.tables, views.trust, paid_out)
+    findings = WristbandFindings(
+        overview.plain_minor, overview.plain_with_gaps, paid_out.total() - donations_minor, donations_minor
+    )
     for card in overview.others:
         account = views.cards.account(card)
         transactions = (*account.counted, *account.uncounted)

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import WristbandAccount, compute_account
+from mesh.views.wristbands.payouts import has_rivals, paid_out_minor
 
 
 class LossAccount(StrEnum):
@@ -30,6 +31,8 @@ class LossReason(StrEnum):
     DOUBLE_SPEND = "double_spend"
     REPLACED_WRISTBAND = "replaced_wristband"
     REISSUED_TWICE = "reissued_twice"
+    PAID_OUT = "paid_out"
+    PAID_OUT_TWICE = "paid_out_twice"
     INVALID_CREDIT = "invalid_credit"
     UNEXPLAINED = "unexplained"
     MISSING_ENTRIES = "missing_entries"
@@ -45,6 +48,8 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.DOUBLE_SPEND: "the wristband and a clone spent the same balance",
     LossReason.REPLACED_WRISTBAND: "a lost wristband was used although its balance was moved to a replacement",
     LossReason.REISSUED_TWICE: "a lost wristband's balance was moved to more than one replacement",
+    LossReason.PAID_OUT: "a balance was paid to a bank account or donated, but also spent or moved",
+    LossReason.PAID_OUT_TWICE: "more than one payout run paid the same balance",
     LossReason.INVALID_CREDIT: "the wristband spent a credit that is untrusted, aborted or a duplicate",
     LossReason.UNEXPLAINED: "the wristband spent more than any signed entry credited to it",
     LossReason.MISSING_ENTRIES: "the wristband spent a credit whose entry has not arrived",
@@ -114,9 +119,13 @@ def explain_losses(
 
 def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transaction]]:
     """Return the most specific explanation of an overdraft, and the taps that it refers to."""
+    if has_rivals([payout for payout in account.payouts if payout.debit_minor]):
+        return LossReason.PAID_OUT_TWICE, []
     for branches in account.conflicts:
         if len(taps := [txn for txn in branches.facts if txn.operation != MOVED_AWAY]) > 1:
             return LossReason.DOUBLE_SPEND, taps
+    if paid_out_minor(account.payouts):
+        return LossReason.PAID_OUT, []
     reissues = [txn for txn in account.counted if txn.operation == MOVED_AWAY]
     competing = [txn for branches in account.conflicts for txn in branches.facts if txn.operation != MOVED_AWAY]
     if competing:

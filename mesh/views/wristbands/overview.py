@@ -1,13 +1,13 @@
 """One fast pass over all wristbands, which finds the few whose accounts have to be computed.
 
-A wristband is *plain* if all its taps are valid, and their sum is not negative. That sum is its balance, and it has no
-loss and nothing in suspense. Its history has a gap if its newest record disagrees with the number or sum of its taps.
+A wristband is *plain* if all its taps are valid, and their sum covers its bank payouts. It has no loss and
+nothing in suspense. Its history has a gap if its newest record disagrees with the number or sum of its taps.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from itertools import compress
 from typing import Any, Final, NamedTuple
@@ -37,8 +37,11 @@ class WristbandOverview(NamedTuple):
     """The wristbands that are not plain."""
 
 
-def scan_wristbands(tables: Tables, trust: TrustView) -> WristbandOverview:
-    """Scan the state of the `WristbandsView` that uses these tables. All of its logs must be open."""
+def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, int]) -> WristbandOverview:
+    """Scan the state of the `WristbandsView` that uses these tables. All of its logs must be open.
+
+    `paid_out` has the sums of the bank payouts and donations, by wristband id.
+    """
     state = WristbandState(tables)
     flagged, aborted = {*state.candidates, *state.claims}, set(state.aborts_by_tap)
     doubtful = {
@@ -52,18 +55,20 @@ def scan_wristbands(tables: Tables, trust: TrustView) -> WristbandOverview:
         fields = _unpacker(len(operations))(packed)
         amounts = fields[1::3]
         balance_minor = 2 * sum(compress(amounts, operations.translate(_IS_CREDIT))) - sum(amounts)
+        paid_out_minor = paid_out.get(card, 0)
         if (
-            balance_minor >= 0
+            balance_minor >= paid_out_minor
             and card not in flagged
             and aborted.isdisjoint(fields[::3])
             and (not operations.translate(None, _INDEPENDENT) or _has_only_valid_voids(packed, state))
             and (not doubtful or _is_trusted(packed, doubtful, trust))
         ):
-            plain_minor += balance_minor
+            plain_minor += balance_minor - paid_out_minor
             if divmod(max(fields[2::3]), 1 << 32) != (len(operations), balance_minor):
                 with_gaps.append(card)
         else:
             others.append(card)
+    others += (card for card in paid_out if card not in state.packed)
     return WristbandOverview(plain_minor, with_gaps, others)
 
 

@@ -5,6 +5,7 @@ A payout debits the account, and consumes no wristband record. Its state depends
 | State | If | Debits the account |
 |---|---|---|
 | returned | a trusted reversal says so | no |
+| cancelled | a trusted reversal withdraws it | no |
 | released | a trusted release lists it, or any release does and it is trusted and not cancelled | yes |
 | cancelled | a trusted reversal says so, and no release lists it | no |
 | pending | it is trusted, and none of the above applies | yes |
@@ -199,6 +200,8 @@ def _state(reasons: set[ReversalReason], is_release_trusted: bool | None, *, is_
     """Apply the table in the module docstring. `is_release_trusted` is None if no release lists the payout."""
     if ReversalReason.RETURNED in reasons:
         return PayoutState.RETURNED
+    if ReversalReason.WITHDRAWN in reasons:
+        return PayoutState.CANCELLED
     if is_release_trusted:
         return PayoutState.RELEASED
     if ReversalReason.CANCELLED in reasons:

@@ -96,7 +96,7 @@ def check_takings_by_product_and_wristband(outcome):
     expected.update(line_totals([("refunds without a receipt", 0, -accounts["credits"], 0)]))
     products = outcome.export(*command, "--products")
     assert line_totals((row["product"], *csv_amounts(row)) for row in products) == expected
-    left = sum(cents(row["left"]) for row in outcome.export(*command, "--wristbands"))
+    left = sum(cents(row["left"]) - cents(row["overdrawn"]) for row in outcome.export(*command, "--wristbands"))
     assert left == -accounts["top_ups"] - accounts["payouts"] - accounts["wristbands"]
 
 

@@ -1,10 +1,11 @@
 """Managers who pay out balances on what they know, as `tapmesh payouts` does."""
 
-from mesh.core.kinds import Kind
-from mesh.entries.bank_payout import PayoutMethod, PayoutRef, PayoutReversal, split_release
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.bank_payout import PayoutMethod, PayoutRef, PayoutReversal, ReversalReason, split_release
 from mesh.views.wristbands.payable import assess_payable, release_holds
 from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband
+from tests.support.histories.disputes import DisputedHistory
 
 RUN = b"run".ljust(16)
 
@@ -56,3 +57,49 @@ class PayoutScene(PayingOffice, ClonedWristband):
 
     def revoke_deputy(self, seq):
         self.office.append(Kind.REVOCATION, VENUE.revocation(self.deputy.device, (self.deputy, seq)))
+
+
+class PaidOutHistory(PayingOffice, DisputedHistory):
+    """A disputed history followed by payout runs of two managers, late taps and revocations."""
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        self.upgrade(None)
+        self.payouts = []
+        for number in range(200, 203):
+            self.chips.append(chip := Wristband(VENUE, number))
+            chip.issue(self.till, 3000)
+            self.sell(chip)
+        weights = {
+            self.pay_out: 9,
+            self.release_some: 3,
+            self.reverse_one: 3,
+            self.revoke_deputy: 0.5,
+            self.revoke: 0.3,
+        }
+        weights |= {self.sell: 2, self.top_up: 2, self.reissue: 1, self.void: 1, self.pay_cash: 1, self.decide_case: 1}
+        for step in self.rng.choices(list(weights), list(weights.values()), k=20):
+            step(self.rng.choice(self.chips))
+
+    def manager(self):
+        return self.rng.choice([self.office, self.deputy])
+
+    def pay_out(self, chip):
+        without = [log for log in (self.deputy, *self.bars) if self.rng.random() < 0.25]
+        if self.payable(chip, without).amount_minor:
+            method = self.rng.choice(list(PayoutMethod))
+            self.payouts.append(self.pay(chip, by=self.manager(), without=without, method=method))
+
+    def release_some(self, _):
+        self.release(*(payout for payout in self.payouts if self.rng.random() < 0.6), by=self.manager())
+
+    def reverse_one(self, _):
+        if self.payouts:
+            self.reverse(self.rng.choice(self.payouts), self.rng.choice(list(ReversalReason)), by=self.manager())
+
+    def revoke_deputy(self, _):
+        cutoff, number = (self.deputy, self.rng.randint(0, self.deputy.head_seq)), len(self.revocations.entries)
+        self.revocations.append(Kind.REVOCATION, VENUE.revocation(self.deputy.device, cutoff, number=number))
+
+    def pay_cash(self, chip):
+        chip.tap(self.till, Operation.PAYOUT, chip.balance)

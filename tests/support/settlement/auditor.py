@@ -95,6 +95,7 @@ def audit(arrived: Deliveries, rng: random.Random, rules: int) -> Any:
 
 def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
     assert {name: books.accounts[name] for name in report["accounts"]} == report["accounts"]
+    assert {name for name, amount in books.accounts.items() if amount} <= report["accounts"].keys()
     assert sum(books.accounts.values()) == 0
     cash = Counter[str]()
     for (account, device, _), amount in books.by_device.items():
@@ -116,6 +117,7 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
 def assert_matches_views(books: Any, views: DeviceViews) -> None:
     wristbands = {*views.cards.cards(), *books.balances}  # A top-up credit can arrive before any tap.
     assert books.balances == Counter({card: views.cards.account(card).balance_minor for card in wristbands})
+    assert {one.id: one.state for one in books.payouts} == {one.id: one.state for one in views.cards.payouts.all()}
     sold, sales = Counter[bytes](), Counter[bytes]()
     for fact in views.cards.counted():
         sold[fact.author] += fact.delta_minor if fact.operation in SALES else 0

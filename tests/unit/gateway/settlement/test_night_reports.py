@@ -98,7 +98,7 @@ def test_name_of_a_missing_bar_is_no_formula(tmp_path):
     event = ClosingNight(tmp_path, "=1+1")
     event.close(event.till)
     tapmesh("settlement", "takings", "--dir", event.upload(), "--wristbands", tmp_path / "left.csv")
-    assert (tmp_path / "left.csv").read_text("utf-8-sig").splitlines()[1].endswith(",35.00,waiting for =1+1")
+    assert (tmp_path / "left.csv").read_text("utf-8-sig").splitlines()[1].endswith(",35.00,0.00,waiting for =1+1")
 
 
 def test_damaged_ledger_is_not_archived(event):

@@ -178,3 +178,9 @@ def test_a_large_release_is_split_into_entries_that_fit():
     parts = [decode_payout_release(body) for body in bodies]
     assert [ref for part in parts for ref in part.payouts] == refs
     assert [part.count for part in parts] == [len(refs)] * 2
+
+
+def test_a_withdrawn_payout_is_cancelled_although_it_was_released(scene):
+    scene.release(payout := scene.pay(scene.guest))
+    scene.reverse(payout, ReversalReason.WITHDRAWN)
+    assert (offer(scene), scene.states()) == ((8000,), {payout.id: PayoutState.CANCELLED})

@@ -1,0 +1,63 @@
+"""Bank payouts and donations, as docs/spec/payouts.md defines them. Part of the independent audit (`run.py`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any, NamedTuple
+
+BANK_PAYOUT, RELEASE, REVERSAL = 46, 47, 48
+DONATION = 1
+CANCELLED, RETURNED, WITHDRAWN = range(3)
+BODIES = {
+    BANK_PAYOUT: (16, 16, 8, range(1, 2**31), range(3), 32, [16]),
+    RELEASE: (16, range(2**53 + 1), slice(0, 2048), 32, range(2**32), [(8, 16)]),
+    REVERSAL: (8, 16, range(3)),
+}
+
+
+class Signed(NamedTuple):
+    """A manager's entry whose body matches `BODIES`."""
+
+    kind: int
+    id: bytes
+    body: list[Any]
+    is_trusted: bool
+
+
+class Payout(NamedTuple):
+    id: bytes
+    run: bytes
+    wristband: bytes
+    amount: int
+    account: str
+    state: str
+
+    @property
+    def debit(self) -> int:
+        return self.amount if self.state in ("pending", "released") else 0
+
+
+def find_payouts(entries: Iterable[Signed]) -> Iterator[Payout]:
+    payouts, listed, vouched, reversals = [], set[Any](), set[Any](), set[Any]()
+    for entry in entries:
+        if entry.kind == BANK_PAYOUT and len(entry.body[6]) <= 64:
+            payouts.append(entry)
+        elif entry.kind == RELEASE and len(entry.body[5]) <= min(1024, entry.body[4]):
+            listed.update(map(tuple, entry.body[5]))
+            vouched.update(map(tuple, entry.body[5] if entry.is_trusted else ()))
+        elif entry.kind == REVERSAL and entry.is_trusted:
+            reversals.add(tuple(entry.body))
+    for entry in payouts:
+        run, _, wristband, amount, method, *_ = entry.body
+        name = wristband, entry.id[:16]
+        is_cancelled = (*name, CANCELLED) in reversals
+        is_standing = entry.is_trusted and not is_cancelled
+        conditions = {
+            "returned": (*name, RETURNED) in reversals,
+            "cancelled": (*name, WITHDRAWN) in reversals or (is_cancelled and name not in listed),
+            "released": name in vouched or (name in listed and is_standing),
+            "pending": is_standing,
+            "in_doubt": True,
+        }
+        state = next(state for state, holds in conditions.items() if holds)
+        yield Payout(name[1], run, wristband, amount, "donations" if method == DONATION else "bank_payouts", state)

@@ -1,0 +1,74 @@
+"""With bank payouts, the ledger, its closing summary, devices and the independent audit agree to the cent."""
+
+from collections import Counter
+from dataclasses import replace
+from decimal import Decimal
+
+import pytest
+
+from gateway.settlement.audit import audit as verify_ledger
+from gateway.settlement.cases import open_ledger_cases
+from gateway.settlement.reports.report import ledger_report
+from gateway.settlement.reports.summary import closing_summary
+from gateway.settlement.reports.takings_report import wristband_rows
+from mesh.commands.cases_json import history_document
+from mesh.core.kinds import Kind
+from tests.support.histories.clone_case import VENUE
+from tests.support.histories.decisions import upload
+from tests.support.histories.payouts import PaidOutHistory
+from tests.support.night.logs import HeldLogs
+from tests.support.night.reports import troubled_night
+from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views
+
+
+def seeds(quick, full):
+    return [*range(quick), *(pytest.param(seed, marks=pytest.mark.full) for seed in range(quick, full))]
+
+
+@pytest.mark.parametrize("seed", seeds(1, 5))
+def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, tmp_path):
+    history = PaidOutHistory(seed)
+    arrived = history.deliveries()
+    with ledgers.open(tmp_path, VENUE.root) as ledger:
+        upload(ledger, arrived.runs)
+        report = ledger_report(ledger)
+    with ledgers.open(tmp_path, VENUE.root) as ledger:
+        summary = closing_summary(ledger)
+        _, *rows = wristband_rows(ledger.wristband_balances(), summary.currency)
+        ledger.book_anew()
+        assert ledger_report(ledger) == report
+    assert not verify_ledger(tmp_path, VENUE.root).differences
+
+    audited = audit(arrived, history.rng, history.rules)
+    assert_matches_ledger(audited, report)
+    accounts, states = audited.accounts, Counter()
+    for payout in audited.payouts:
+        states[payout.state] += payout.amount
+    assert summary.difference_minor == 0
+    assert summary.cash_top_ups_minor - summary.cash_payouts_minor == accounts["top_up_cash"]
+    assert summary.lost_minor + summary.credited_top_ups_minor == accounts["loss"] + accounts["borne_by_venue"]
+    assert summary.sold_minor == -accounts["venue_sales"]
+    assert (summary.bank_payouts_minor, summary.donated_minor) == (-accounts["bank_payouts"], -accounts["donations"])
+    assert (summary.pending_minor, summary.in_doubt_minor) == (states["pending"], states["in_doubt"])
+    assert summary.owed_minor == -accounts["card_liability"] == 100 * sum(Decimal(left) for _, left, _ in rows)
+
+    replica = history.replica()
+    with open_ledger_cases(tmp_path, VENUE.root) as source:
+        for card in {payout.card for payout in history.payouts}:
+            assert history_document(source, card) == history_document(replica.source, card)
+
+
+@pytest.mark.parametrize("seed", seeds(3, 16))
+def test_devices_and_the_night_report_agree_with_the_audit(seed):
+    history = PaidOutHistory(seed)
+    for arrived in (history.deliveries(0.7), complete := history.deliveries()):
+        views = build_views(arrived)
+        assert_matches_views(audited := audit(arrived, history.rng, views.money_rules()), views)
+    revocations = [entry.body for entry in complete.control_entries(Kind.REVOCATION)]
+    money = HeldLogs(VENUE, history.logs, seed=seed, revocations=revocations).money()
+    totals, accounts = money.totals, audited.accounts
+    assert money.places.on_wristbands_minor == -accounts["card_liability"]
+    assert (totals.bank_payouts_minor, totals.donations_minor) == (-accounts["bank_payouts"], -accounts["donations"])
+    assert totals.lost_minor + totals.credited_top_ups_minor == accounts["loss"] + accounts["borne_by_venue"]
+    report = replace(troubled_night(), money=money.places, totals=totals)
+    assert sum(report.money_places().values()) == sum(report.money_sources().values())
