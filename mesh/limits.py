@@ -467,6 +467,8 @@ CLAIMS_PER_REQUEST_MAX: Final = 400
 """Claims that the office fetches or erases at once. Their ids fit in `GUEST_REQUEST_BYTES_MAX`."""
 CLAIMS_PER_WRISTBAND_MAX: Final = 5
 """Open claims on the guest page. A further one replaces the newest, and is marked as contested."""
+CLAIM_VERSIONS_MAX: Final = 5
+"""Versions of a corrected claim that the guest page keeps. The office may be paying an earlier one."""
 GUEST_REQUEST_BYTES_MAX: Final = 16 * 1024
 GUEST_CONNECTIONS_MAX: Final = 256
 GUEST_CLIENTS_MAX: Final = 100_000

@@ -8,11 +8,13 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from mesh.core.access_code import access_link
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.screen.page_protocol import RegisterInfo
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.scripted_page import still_page
 from tests.support.browser.touch_screen import Fingers
+from tests.support.guest_page import GuestEvent, create_office, serving
 from tests.support.processes.programs import Program
 from tests.support.register.price_lists import OFTEN, products
 
@@ -64,7 +66,15 @@ def main() -> None:
                 still.page.run("new Promise((done) => setTimeout(done, 400))")
                 still.page.picture(OUTPUT / name)
             assert (OUTPUT / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
+        picture_guest_page(browser, Path(place), OUTPUT / "guest-page.png")
         picture_dashboard(browser, OUTPUT / "dashboard.png")
+
+
+def picture_guest_page(browser: Chromium, directory: Path, path: Path) -> None:
+    with GuestEvent(directory, create_office(directory / "event")) as event, serving(event.open_page().server) as url:
+        page = browser.open(access_link(url, event.settings.access_key, event.band.card), 390, 844)
+        page.until("document.getElementById('history') && document.readyState === 'complete'")
+        page.picture(path)
 
 
 def picture_dashboard(browser: Chromium, path: Path) -> None:

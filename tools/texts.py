@@ -15,7 +15,8 @@ TREE: Final = Path(__file__).resolve().parents[1]
 
 
 def python_sources() -> list[Path]:
-    modules = [path for package in ("reader", "mesh") for path in sorted((TREE / package).rglob("*.py"))]
+    packages = ("reader", "mesh", "gateway/guest_page")
+    modules = [path for package in packages for path in sorted((TREE / package).rglob("*.py"))]
     return [path for path in modules if "mesh.messages" in path.read_text("utf-8")]
 
 

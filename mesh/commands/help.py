@@ -32,6 +32,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "node": "Run a device that only stores and relays logs.",
         "gateway": "Upload sales to the settlement service and to backends.",
         "settlement": "Run, inspect and back up the settlement ledger.",
+        "guest-page": "Serve the web page on which guests claim their balance.",
         "fiscal": "Declare sales to the French fiscal API.",
     },
     "Any device": {
@@ -73,6 +74,10 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh device load friday.starter --dir ./bar-a",
         "tapmesh device settings --dir ./bar-a",
         "tapmesh device history --dir ./bar-a",
+    ),
+    "guest-page": (
+        "tapmesh guest-page settings --venue ./event --out guest-page.json --contact help@example.org",
+        "tapmesh guest-page run --settings guest-page.json --ledger ./settlement --dir ./guest-page",
     ),
     "fiscal": (
         "tapmesh fiscal setup company.toml --dir ./settlement --api https://api.example --key account.key",

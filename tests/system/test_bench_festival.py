@@ -45,7 +45,7 @@ def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path):
     assert rows["spare"]["double_spend_declined_cpu_s"] is not None
     assert 0 < rows["phone"]["urgent_mb"] <= rows["phone"]["offered_mb"]
     assert all(figure > 0 for figure in rows["reports"].values())
-    assert all(figure > 0 for row in ("night", "dashboard", "metrics") for figure in rows[row].values())
+    assert all(figure > 0 for row in ("night", "dashboard", "metrics", "guest-page") for figure in rows[row].values())
     assert rows["sync"]["bare_share_of_limit"] > 0
     assert rows["upgrade"]["cpu_s"] > 0
     live, taps = rows["live"], rows["live-tap"]

@@ -40,6 +40,7 @@ def test_there_is_a_unit_for_each_program_that_runs_all_night() -> None:
         "tapmesh-fiscal.service",
         "tapmesh-fiscal@.service",
         "tapmesh-gateway.service",
+        "tapmesh-guest-page.service",
         "tapmesh-reader@.service",
         "tapmesh-settlement.service",
         "tapmesh-settlement@.service",

@@ -14,6 +14,7 @@ import trio
 
 from mesh.bench.festival import startup
 from mesh.bench.festival.generator import generate_festival
+from mesh.bench.festival.guest_page import measure_guest_page
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
 from mesh.bench.festival.live import measure_live, measure_live_taps
 from mesh.bench.festival.live_traffic import PEAK_SALES_PER_S
@@ -28,6 +29,7 @@ from mesh.bench.sync import measure_sync
 from mesh.bench.tap import TapWorkload, measure_tap
 from mesh.bench.workload import WorkloadSize
 from mesh.errors import LocalError
+from mesh.shell.office.authority import MANAGER_DIRECTORY
 
 Report = Callable[[str], None]
 
@@ -105,6 +107,9 @@ class FestivalBenchmark:
             case Row.REPORTS:
                 with self._copy(DeviceName.BAR, DeviceName.SETTLEMENT) as copy:
                     return measure_reports(copy)
+            case Row.GUEST_PAGE:
+                with self._copy_ledger() as copy:
+                    return trio.run(measure_guest_page, copy, self._size)
             case Row.SYNC:
                 return _measure_sync(self._size, self._report)
             case Row.TAP:
@@ -129,6 +134,16 @@ class FestivalBenchmark:
         trio.run(startup.ensure_checkpoint, stores, measured)
         with TemporaryDirectory(prefix="copy-", dir=self._parent) as scratch:
             yield stores.copy_to(Path(scratch), measured, *others)
+
+    @contextmanager
+    def _copy_ledger(self) -> Iterator[FestivalDirectory]:
+        """Copy the settlement service, the office and the gateway's keys."""
+        stores = self._stores()
+        with TemporaryDirectory(prefix="copy-", dir=self._parent) as scratch:
+            copy = stores.copy_to(Path(scratch), DeviceName.SETTLEMENT)
+            stores.copy_keys_to(copy, DeviceName.GATEWAY)
+            shutil.copytree(stores.office / MANAGER_DIRECTORY, copy.office / MANAGER_DIRECTORY)
+            yield copy
 
     @contextmanager
     def _copy_with_keys(self) -> Iterator[FestivalDirectory]:

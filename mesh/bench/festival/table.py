@@ -26,6 +26,7 @@ class Row(StrEnum):
     NIGHT = "night"
     DASHBOARD = "dashboard"
     METRICS = "metrics"
+    GUEST_PAGE = "guest-page"
     SYNC = "sync"
     TAP = "tap"
 
@@ -83,6 +84,11 @@ LINES: Final = (
     Line(Row.METRICS, "tap with the metrics port, p50 / p99", "{without_p50_ms:.1f} / {without_p99_ms:.1f} ms"),
     Line(Row.METRICS, "  scraped twice a second", "{with_p50_ms:.1f} / {with_p99_ms:.1f} ms", "unchanged"),
     Line(Row.METRICS, "scrape: reader, gateway, service", "{reader_ms:.0f}, {gateway_ms:.0f}, {settlement_ms:.0f} ms"),
+    Line(Row.GUEST_PAGE, "guest page: requests a second", "{requests_per_s:.0f}", "100"),
+    Line(Row.GUEST_PAGE, "  response time, p50 / p99", "{request_p50_ms:.0f} / {request_p99_ms:.0f} ms"),
+    Line(Row.GUEST_PAGE, "  CPU time per request, memory", "{cpu_ms_per_request:.1f} ms, {peak_mb} MB"),
+    Line(Row.GUEST_PAGE, "  upload without it, p50 / p99", "{without_p50_ms:.0f} / {without_p99_ms:.0f} ms"),
+    Line(Row.GUEST_PAGE, "  upload meanwhile", "{with_p50_ms:.0f} / {with_p99_ms:.0f} ms", "unchanged"),
     Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.55 or more"),
     Line(Row.SYNC, "  a bare node, without payment views", "{bare_share_of_limit:.2f}"),
     Line(Row.TAP, "overhead while catching up, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "3.2 / 21 ms"),

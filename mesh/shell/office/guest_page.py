@@ -62,7 +62,7 @@ class GuestPageClient:
                     raise self._invalid_response()
 
     def erase_claims(self, ids: Iterable[bytes]) -> int:
-        """Delete claims from the page, ignoring unknown ids. Return the number deleted."""
+        """Delete claims and their earlier versions from the page, ignoring unknown ids. Return the number deleted."""
         remaining, erased = iter(ids), 0
         while batch := [claim_id.hex() for claim_id in islice(remaining, CLAIMS_PER_REQUEST_MAX)]:
             match self._request("POST", "office/erase", json.dumps({"ids": batch})):

@@ -1,0 +1,123 @@
+"""The page's SQLite file of sealed claims.
+
+Deleted rows are overwritten, and there is no write-ahead log that could keep a copy of them.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import apsw
+
+from mesh.errors import LocalError, StorageError
+
+CLAIMS_FILE: Final = "claims.db"
+_APPLICATION_ID: Final = 0x74617067  # "tapg"
+_SCHEMA_VERSION: Final = 1
+_BUSY_MS: Final = 5_000
+_SCHEMA: Final = f"""
+CREATE TABLE store (venue_id BLOB NOT NULL);
+CREATE TABLE claim (
+    number INTEGER PRIMARY KEY AUTOINCREMENT, id BLOB NOT NULL UNIQUE, wristband BLOB NOT NULL,
+    time_ms INTEGER NOT NULL, original BLOB NOT NULL, is_donation INTEGER NOT NULL, is_contested INTEGER NOT NULL,
+    browser BLOB NOT NULL, submission BLOB NOT NULL, sealed BLOB NOT NULL
+);
+CREATE INDEX claim_of_wristband ON claim (wristband);
+PRAGMA application_id={_APPLICATION_ID}; PRAGMA user_version={_SCHEMA_VERSION};
+"""
+_ERASE: Final = """
+DELETE FROM claim WHERE number IN (
+    SELECT earlier.number FROM claim AS erased JOIN claim AS earlier USING (wristband, original)
+    WHERE erased.id = ? AND earlier.number <= erased.number
+)
+"""
+
+
+class StoredClaim(NamedTuple):
+    """What the page knows about a claim without opening it."""
+
+    id: bytes
+    wristband: bytes
+    time_ms: int
+    original: bytes
+    is_donation: bool
+    is_contested: bool
+    browser: bytes
+    """A hash of the sender's cookie. Only that browser may correct the claim."""
+    submission: bytes
+    """Identifies the confirmation form, so that sending it twice makes one claim."""
+
+
+_COLUMNS: Final = ", ".join(StoredClaim._fields)
+
+
+class ClaimStore:
+    """Not thread-safe. Writes are durable on return. Methods raise `StorageError` and leave the store usable."""
+
+    def __init__(self, directory: Path, venue_id: bytes) -> None:
+        self._path = directory / CLAIMS_FILE
+        with self._translating_errors():
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            os.close(os.open(self._path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600))
+            self._db = apsw.Connection(str(self._path))
+        try:
+            self._prepare(venue_id)
+        except BaseException:
+            self._db.close()
+            raise
+
+    def _prepare(self, venue_id: bytes) -> None:
+        self._db.set_busy_timeout(_BUSY_MS)
+        self._query("PRAGMA synchronous=EXTRA; PRAGMA secure_delete=ON")
+        if not self._query("SELECT 1 FROM sqlite_schema"):
+            with self._translating_errors(), self._db:
+                self._db.execute(_SCHEMA)
+                self._db.execute("INSERT INTO store VALUES (?)", (venue_id,))
+        if self._query("PRAGMA application_id; PRAGMA user_version") != [(_APPLICATION_ID,), (_SCHEMA_VERSION,)]:
+            raise LocalError(f"{self._path} is not a claims file of this version of tapmesh: use another directory")
+        if self._query("SELECT venue_id FROM store") != [(venue_id,)]:
+            raise LocalError(f"{self._path} has the claims of another event: use another directory")
+
+    def of_wristband(self, wristband: bytes) -> list[StoredClaim]:
+        """Return a wristband's claims, oldest first."""
+        rows = self._query(f"SELECT {_COLUMNS} FROM claim WHERE wristband = ? ORDER BY number", wristband)
+        return [StoredClaim._make((*row[:4], bool(row[4]), bool(row[5]), *row[6:])) for row in rows]
+
+    def add(self, claim: StoredClaim, sealed: bytes, dropped: Iterable[bytes]) -> None:
+        """Store a claim, and atomically delete those with the ids `dropped`."""
+        with self._translating_errors(), self._db:
+            self._db.executemany("DELETE FROM claim WHERE id = ?", [(claim_id,) for claim_id in dropped])
+            self._db.execute(f"INSERT INTO claim ({_COLUMNS}, sealed) VALUES (?,?,?,?,?,?,?,?,?)", (*claim, sealed))
+
+    def sealed_after(self, cursor: int, limit: int) -> list[tuple[int, bytes, bytes]]:
+        """Return (cursor, id, sealed claim) in order of arrival. Cursors are positive and never reused."""
+        query = "SELECT number, id, sealed FROM claim WHERE number > ? ORDER BY number LIMIT ?"
+        return self._query(query, cursor, limit)
+
+    def erase(self, ids: Iterable[bytes]) -> int:
+        """Delete claims with their earlier versions, which would otherwise apply again. Return the number deleted."""
+        before = self._db.total_changes()
+        with self._translating_errors(), self._db:
+            for claim_id in ids:
+                self._db.execute(_ERASE, (claim_id,))
+        return self._db.total_changes() - before
+
+    def close(self) -> None:
+        self._db.close()
+
+    def _query(self, statement: str, *values: apsw.SQLiteValue) -> list[tuple[Any, ...]]:
+        with self._translating_errors():
+            return self._db.execute(statement, values).fetchall()
+
+    @contextmanager
+    def _translating_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (apsw.Error, OSError) as error:
+            raise StorageError(
+                f"{self._path} cannot be used ({error}): check the disk, its free space and the permissions"
+            ) from error

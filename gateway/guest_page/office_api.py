@@ -1,0 +1,57 @@
+"""The routes with which the office fetches and erases sealed claims (docs/spec/claims.md)."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import hmac
+import json
+import re
+from http import HTTPStatus
+from typing import Final
+
+from gateway.guest_page.claim_store import ClaimStore
+from mesh.limits import CLAIMS_PER_REQUEST_MAX
+from mesh.web.http import JSON, Request, Response
+from mesh.web.pages import PAGE_HEADERS
+
+OFFICE_ROUTES: Final = {"/office/claims": "GET", "/office/erase": "POST"}
+_CURSOR: Final = re.compile("[0-9]{1,18}")
+_CLAIM_ID: Final = re.compile("[0-9a-f]{32}")
+
+
+def handle_office(request: Request, store: ClaimStore, token_hash: bytes) -> Response:
+    """Answer a request for one of `OFFICE_ROUTES`. This blocks."""
+    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    is_office = hmac.compare_digest(hashlib.sha256(token.strip().encode()).digest(), token_hash)
+    if scheme.lower() != "bearer" or not is_office:
+        return _respond(HTTPStatus.UNAUTHORIZED, {"error": "the office's bearer token is required"})
+    if request.method != (allowed := OFFICE_ROUTES[request.path]):
+        return _respond(HTTPStatus.METHOD_NOT_ALLOWED, {"error": f"use {allowed}"}, allowed)
+    return _list(store, request.query.get("after", "0")) if allowed == "GET" else _erase(store, request.body)
+
+
+def _list(store: ClaimStore, after: str) -> Response:
+    if not _CURSOR.fullmatch(after):
+        return _respond(HTTPStatus.BAD_REQUEST, {"error": "'after' must be 0, or the 'next' of an earlier response"})
+    rows = store.sealed_after(int(after), CLAIMS_PER_REQUEST_MAX)
+    claims = [{"id": claim_id.hex(), "sealed": base64.b64encode(sealed).decode()} for _, claim_id, sealed in rows]
+    following = rows[-1][0] if len(rows) == CLAIMS_PER_REQUEST_MAX else None
+    return _respond(HTTPStatus.OK, {"claims": claims, "next": following})
+
+
+def _erase(store: ClaimStore, body: bytes) -> Response:
+    try:
+        payload = json.loads(body)
+    except (ValueError, RecursionError):
+        payload = None
+    match payload:
+        case {"ids": list(ids)} if all(isinstance(one, str) and _CLAIM_ID.fullmatch(one) for one in ids):
+            return _respond(HTTPStatus.OK, {"erased": store.erase(map(bytes.fromhex, ids))})
+        case _:
+            return _respond(HTTPStatus.BAD_REQUEST, {"error": 'the body must be {"ids": [32 hexadecimal digits, ...]}'})
+
+
+def _respond(status: int, payload: dict[str, object], allow: str = "") -> Response:
+    challenge = {"www-authenticate": "Bearer"} if status == HTTPStatus.UNAUTHORIZED else {}
+    return Response(status, JSON, json.dumps(payload).encode() + b"\n", allow, headers={**PAGE_HEADERS, **challenge})

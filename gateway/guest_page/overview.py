@@ -1,0 +1,177 @@
+"""Words a statement and its claims for the guest. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, tzinfo
+from typing import Final, Literal, NamedTuple
+
+from babel.dates import format_datetime
+
+from gateway.guest_page.claims import WristbandClaims
+from gateway.guest_page.ledger_reader import LedgerState
+from gateway.guest_page.statement import Activity, Item, Movement, Statement
+from mesh.core.currency import Currency
+from mesh.entries.bank_payout import PayoutMethod
+from mesh.entries.sale import LineKind
+from mesh.messages import _, join, sentences
+from mesh.views.wristbands.payouts import PayoutState, SignedPayout
+
+_ACTIVITIES: Final = {
+    Activity.TOP_UP: _("Wristband top-up"),
+    Activity.PURCHASE: _("Purchase"),
+    Activity.VOID: _("Payment cancelled"),
+    Activity.REFUND: _("Money back"),
+    Activity.CASH_PAYOUT: _("Paid out in cash"),
+    Activity.MOVED_IN: _("Moved from your previous wristband"),
+    Activity.MOVED_OUT: _("Moved to a new wristband"),
+    Activity.REIMBURSEMENT: _("Credited by the organiser"),
+}
+_UNNAMED_ITEMS: Final = {
+    LineKind.GOODS: _("Other item"),
+    LineKind.CUP_OUT: _("Cup deposit"),
+    LineKind.CUP_BACK: _("Deposit returned"),
+    LineKind.TIP: _("Tip"),
+}
+_TIME_MS_MAX: Final = 253_370_764_800_000
+"""The start of the year 9999. A device with a wrong clock may have signed a time that `datetime` cannot represent."""
+
+
+class Notice(NamedTuple):
+    light: Literal["plain", "green", "amber", "red"]
+    headline: str
+    text: str
+
+
+class HistoryRow(NamedTuple):
+    what: str
+    when: str
+    where: str
+    amount: str
+
+
+@dataclass(frozen=True, slots=True)
+class Wording:
+    """Builds untranslated messages whose amounts and times are already formatted for `language`."""
+
+    currency: Currency
+    language: str
+    zone: tzinfo | None
+
+    def number(self, amount_minor: int) -> str:
+        """Format an amount without its sign and currency."""
+        return self.currency.format(abs(amount_minor)).removeprefix(self.currency.code).strip()
+
+    def freshness(self, statement: Statement, ledger: LedgerState, now_ms: int) -> str:
+        time = self._time(min(ledger.newest_ms, now_ms), with_zone=True)
+        if statement.has_gaps:
+            note = _("Some of this wristband's transactions have not arrived yet, so the balance may change.")
+        elif not ledger.is_complete:
+            note = _("Not all bars have sent their final figures, so recent transactions may be missing.")
+        else:
+            note = _("All bars had closed and reported by then. Any later transactions are not included.")
+        return sentences(_("Last update from the bars: {time}.").format(time=time), note)
+
+    def history(self, statement: Statement) -> list[HistoryRow]:
+        """Return the rows, newest first. They sum to the balance, unless the wristband is overdrawn."""
+        dated = [(one.time_ms, _describe(one), one.place, one.delta_minor) for one in statement.movements]
+        dated += [
+            (payout.time_ms, _("Donation") if _is_donation(payout) else _("Bank transfer"), "", -payout.debit_minor)
+            for payout in statement.payouts
+            if payout.debit_minor
+        ]
+        dated.sort(key=lambda row: row[0])
+        rows = [HistoryRow(what, self._time(ms), where, self._signed(delta)) for ms, what, where, delta in dated]
+        if statement.unexplained_minor:
+            missing = self._signed(statement.unexplained_minor)
+            rows.append(HistoryRow(_("Transactions that have not arrived yet"), "", "", missing))
+        return rows[::-1]
+
+    def notices(self, claims: WristbandClaims) -> list[Notice]:
+        statement = claims.statement
+        payouts = [self._payout_notice(payout) for payout in reversed(statement.payouts) if not payout.is_reversed]
+        notices = [*self._wristband_notices(statement), *self._claim_notices(claims), *payouts]
+        if not notices and not statement.balance_minor:
+            return [Notice("plain", _("Nothing to claim"), _("There is no money left on this wristband."))]
+        return notices
+
+    def _wristband_notices(self, statement: Statement) -> Iterator[Notice]:
+        if statement.is_replaced:
+            text: str = _("Its balance was moved to a new wristband, which has its own access code.")
+            if statement.balance_minor:
+                text = sentences(text, _("To get the amount that is left here, contact the organiser."))
+            yield Notice("amber", _("This wristband was replaced"), text)
+        elif statement.is_blocked:
+            text = _("Its balance may change, and is paid only after a check. Contact the organiser.")
+            yield Notice("amber", _("This wristband is blocked"), text)
+
+    def _claim_notices(self, claims: WristbandClaims) -> Iterator[Notice]:
+        payouts, own = claims.statement.payouts, claims.own
+        paid = {payout.body.claim for payout in payouts if not payout.is_reversed}
+        returned = [payout for payout in payouts if payout.state is PayoutState.RETURNED]
+        if not claims.statement.balance_minor:
+            if own is not None and paid and own.id not in paid:
+                text = _("The balance went to another claim, or your change came too late. Contact the organiser.")
+                yield Notice("amber", _("Your latest claim was not used"), text)
+        elif claims.open:
+            yield self._received_notice(claims)
+            if claims.are_competing:
+                text = _("If they differ, nothing is paid until they have been checked. Contact the organiser.")
+                yield Notice("amber", _("This wristband has several claims"), text)
+        elif returned:
+            text = _("The transfer of {amount} did not reach the account. Check your bank details and claim again.")
+            amount = self.currency.format(returned[-1].body.amount_minor)
+            yield Notice("red", _("Transfer returned"), text.format(amount=amount))
+
+    def _received_notice(self, claims: WristbandClaims) -> Notice:
+        claim = claims.own or claims.open[-1]
+        if claim.is_donation:
+            headline, text = _("Donation received"), _("Thank you. The balance will be donated after the event.")
+        else:
+            headline = _("Claim received")
+            text = _("The balance will be transferred after the event. Open this page again to see the progress.")
+        if claims.own is None:
+            sent = _("Submitted from another browser on {time}. If that was not you, contact the organiser.")
+        else:
+            sent = _("Submitted on {time}.")
+        return Notice("plain", headline, sentences(text, sent.format(time=self._time(claim.time_ms))))
+
+    def _payout_notice(self, payout: SignedPayout) -> Notice:
+        values = {"amount": self.currency.format(payout.body.amount_minor), "time": self._time(payout.changed_ms)}
+        if payout.state is PayoutState.IN_DOUBT:
+            text = _("The organiser is checking a payment of {amount}, which may already have been made.")
+            return Notice("amber", _("Payment being checked"), text.format(**values))
+        if _is_donation(payout):
+            return Notice("green", _("Donated"), _("Thank you for donating {amount}.").format(**values))
+        if payout.state is PayoutState.PENDING:
+            text = _("The organiser has approved {amount} and is preparing the transfer.")
+            return Notice("plain", _("Being paid"), text.format(**values))
+        text = _("The transfer of {amount} was released to the bank on {time}. It may take a few days to arrive.")
+        return Notice("green", _("Transfer sent"), text.format(**values))
+
+    def _signed(self, amount_minor: int) -> str:
+        return ("\N{MINUS SIGN}" if amount_minor < 0 else "+") + self.number(amount_minor)
+
+    def _time(self, time_ms: int, *, with_zone: bool = False) -> str:
+        local = datetime.fromtimestamp(min(time_ms, _TIME_MS_MAX) / 1000, UTC).astimezone(self.zone)
+        pattern = "d. MMM, HH:mm" if self.language == "de" else "d MMM, HH:mm"
+        text = format_datetime(local.replace(tzinfo=None), pattern, locale=self.language)
+        return f"{text} {local.tzname()}" if with_zone else text
+
+
+def _describe(movement: Movement) -> str:
+    activity = _ACTIVITIES[movement.activity]
+    if all(item.kind is LineKind.GOODS and not item.name for item in movement.items):
+        return activity
+    items = join(", ", map(_describe_item, movement.items))
+    return items if movement.activity is Activity.PURCHASE else join(" \N{MIDDLE DOT} ", (activity, items))
+
+
+def _describe_item(item: Item) -> str:
+    name = item.name if item.name and item.kind is not LineKind.CUP_BACK else _UNNAMED_ITEMS[item.kind]
+    return name if item.quantity == 1 else join(" \N{MULTIPLICATION SIGN} ", (str(item.quantity), name))
+
+
+def _is_donation(payout: SignedPayout) -> bool:
+    return payout.body.method is PayoutMethod.DONATION

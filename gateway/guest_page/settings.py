@@ -1,0 +1,108 @@
+"""The page's settings file, which the office writes. None of its keys can sign, write wristbands or open claims."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from mesh.core.access_code import derive_access_key
+from mesh.core.certificate import VenueRoot, parse_venue_root
+from mesh.errors import LocalError, PeerError
+from mesh.shell.devices.sealed_keys import load_wristband_mac_key
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.office.guest_page import claim_key, office_token
+from mesh.shell.office.state import OfficeState
+from mesh.shell.system.files import read_secret_lines
+
+SETTINGS_VERSION: Final = 1
+_KEY_BYTES: Final = 32
+
+
+class BadPageSettings(LocalError):
+    """The settings cannot be made or read."""
+
+
+@dataclass(frozen=True, slots=True)
+class Organiser:
+    """What the page says about the event, besides the venue configuration. Empty values are left out."""
+
+    contact: str = ""
+    """How guests reach the organiser, such as an email address."""
+    legal_url: str = ""
+    """The organiser's privacy and legal notice."""
+    time_zone: str = ""
+    """An IANA name; empty for the server's time zone."""
+
+    def __post_init__(self) -> None:
+        if self.legal_url and not (self.legal_url.startswith("https://") and urlsplit(self.legal_url).netloc):
+            raise BadPageSettings("the address of the privacy notice must begin with https://")
+        try:
+            self.zone()
+        except (ZoneInfoNotFoundError, ValueError, OSError) as error:
+            raise BadPageSettings(f"unknown time zone {self.time_zone!r}: use a name like Europe/Berlin") from error
+
+    def zone(self) -> ZoneInfo | None:
+        return ZoneInfo(self.time_zone) if self.time_zone else None
+
+
+@dataclass(frozen=True, slots=True)
+class PageSettings:
+    root: VenueRoot
+    access_key: bytes = field(repr=False)
+    claim_public_key: bytes
+    office_token_hash: bytes
+    organiser: Organiser = field(default_factory=Organiser)
+
+    def encode(self) -> bytes:
+        fields = {
+            "version": SETTINGS_VERSION,
+            "contact": self.organiser.contact,
+            "legal_url": self.organiser.legal_url,
+            "time_zone": self.organiser.time_zone,
+            "access_key": self.access_key.hex(),
+            "claim_public_key": self.claim_public_key.hex(),
+            "office_token_sha256": self.office_token_hash.hex(),
+            "root_certificate": base64.b64encode(self.root.der).decode(),
+        }
+        return json.dumps(fields, indent=2, ensure_ascii=False).encode() + b"\n"
+
+
+def make_settings(office: OfficeState, organiser: Organiser) -> PageSettings:
+    """Derive the page's keys at the office, or raise `LocalError` if the event has no access codes."""
+    authority, config = open_authority(office.venue / AUTHORITY_DIRECTORY), office.config
+    if not config.has_access_codes:
+        raise BadPageSettings(
+            f"{config.name} was created by a version without a sealed wristband key, so it has no access codes. "
+            "Collect the guests' claims in a spreadsheet instead: see 'tapmesh payouts --help'"
+        )
+    mac_key = load_wristband_mac_key(load_identity(office.venue / MANAGER_DIRECTORY), office.views, config)
+    if mac_key is None:
+        raise BadPageSettings("this office has not received the wristband key: run 'tapmesh venue publish' first")
+    token_hash = hashlib.sha256(office_token(authority).encode()).digest()
+    public_key = claim_key(authority).public_key
+    return PageSettings(authority.root, derive_access_key(mac_key), public_key, token_hash, organiser)
+
+
+def read_page_settings(path: Path) -> PageSettings:
+    """Read the file, or raise `LocalError`. No error quotes its contents."""
+    text = "".join(read_secret_lines(path, meaning="the guest page's settings"))
+    try:
+        fields = json.loads(text)
+        keys = [bytes.fromhex(fields[name]) for name in ("access_key", "claim_public_key", "office_token_sha256")]
+        if fields["version"] == SETTINGS_VERSION and all(len(key) == _KEY_BYTES for key in keys):
+            organiser = Organiser(*(str(fields.get(name, "")) for name in ("contact", "legal_url", "time_zone")))
+            root = parse_venue_root(base64.b64decode(fields["root_certificate"]))
+            return PageSettings(root, keys[0], keys[1], keys[2], organiser)
+    except (ValueError, KeyError, TypeError, RecursionError, PeerError):
+        pass
+    raise BadPageSettings(
+        f"{path} is not a settings file for this version of the guest page. Create one at the office with "
+        "'tapmesh guest-page settings'"
+    )

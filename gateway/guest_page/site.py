@@ -1,0 +1,149 @@
+"""Handles guests' requests: signing in, reviewing a claim and sending it.
+
+The server keeps no sessions. Every step is a POST to the same URL, so no secret or bank detail is ever part of an
+address, and a form from another site achieves nothing without the access code.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import math
+import re
+import secrets
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import parse_qsl
+
+from gateway.guest_page import texts
+from gateway.guest_page.attempts import AttemptLimit
+from gateway.guest_page.claim_store import ClaimStore, StoredClaim
+from gateway.guest_page.claims import WristbandClaims
+from gateway.guest_page.ledger_reader import LedgerReader
+from gateway.guest_page.pages import PAYEE_FIELDS, Pages, Visit
+from gateway.guest_page.settings import PageSettings
+from gateway.settlement.accounting.rows import LedgerUnavailable
+from mesh.core.access_code import access_link, is_access_code, parse_credentials
+from mesh.payouts.claim import CLAIM_ID_BYTES, seal_claim
+from mesh.payouts.payee import BadPayee, Payee, make_payee
+from mesh.shell.service.notice_text import unix_ms
+from mesh.web.http import Request, Response
+
+_TICKET_DOMAIN: Final = b"tapmesh/guest-ticket/1"
+_TICKET: Final = re.compile("([0-9a-f]{16})[0-9a-f]{32}")
+_COOKIE_NAME: Final = "tapmesh_browser"
+_COOKIE: Final = re.compile(rf"(?:^|;) *{_COOKIE_NAME}=([0-9a-f]{{32}})")
+_COOKIE_AGE_S: Final = 180 * 24 * 3600
+_FORM_FIELDS_MAX: Final = 16
+_SEED_BYTES: Final = 32
+
+
+@dataclass(slots=True)
+class GuestSite:
+    """Not thread-safe. :meth:`handle` blocks, and raises if the ledger or the claims file is unavailable."""
+
+    settings: PageSettings
+    ledger: LedgerReader
+    store: ClaimStore
+    now_ms: Callable[[], int] = unix_ms
+    monotonic_s: Callable[[], float] = time.monotonic
+    attempts: AttemptLimit = field(default_factory=AttemptLimit)
+
+    def pages(self, request: Request) -> Pages:
+        """Return the renderer for this request's language. Any thread may call this."""
+        language = texts.choose_language(request.query.get("lang", ""), request.headers.get("accept-language", ""))
+        config = self.ledger.state.config
+        event, address = ("", None) if config is None else (config.name, config.guest_page)
+        return Pages(language, event, self.settings.organiser, address or "/")
+
+    def handle(self, request: Request, client: bytes) -> Response:
+        """Answer a POST. `client` is the key under which failed attempts are counted."""
+        pages, form = self.pages(request), _parse_form(request.body)
+        cookie = _COOKIE.search(request.headers.get("cookie", ""))
+        browser_secret = secrets.token_hex(16) if cookie is None else cookie[1]
+        # A ticket cannot be guessed, so a guest who has signed in is exempt from the limit.
+        wristband = self._check_ticket(form.get("ticket", ""))
+        if wristband is None:
+            if wait_s := self.attempts.wait_s(client, self.monotonic_s()):
+                refusal = pages.sign_in(HTTPStatus.TOO_MANY_REQUESTS, texts.TOO_MANY_ATTEMPTS)
+                return _with_header(refusal, "retry-after", str(math.ceil(wait_s)))
+            wristband = self._check_code(form.get("number", ""), form.get("code", ""))
+        visit = None if wristband is None else self._open(wristband, browser_secret)
+        if visit is None:
+            self.attempts.record_failure(client, self.monotonic_s())
+            return pages.sign_in(HTTPStatus.FORBIDDEN, texts.NO_MATCH)
+        response = self._step(pages, visit, form)
+        if form.get("step") not in {"review", "confirm"}:
+            return response
+        secure = "; Secure" if request.headers.get("x-forwarded-proto") == "https" else ""
+        attributes = f"Max-Age={_COOKIE_AGE_S}; HttpOnly; SameSite=Strict{secure}"
+        return _with_header(response, "set-cookie", f"{_COOKIE_NAME}={browser_secret}; {attributes}")
+
+    def _step(self, pages: Pages, visit: Visit, form: Mapping[str, str]) -> Response:
+        step = form.get("step") if visit.claims.can_claim else None
+        if step not in {"review", "confirm"}:
+            return pages.overview(visit, self.now_ms(), form if step == "edit" else None)
+        try:
+            payee = None if "donate" in form else make_payee(*(form.get(name, "") for name in PAYEE_FIELDS))
+        except BadPayee as error:
+            return pages.overview(visit, self.now_ms(), form, error.field)
+        if step == "review":
+            return pages.confirmation(visit, payee)
+        claims = self._submit(visit.claims, payee, form.get("submission", ""))
+        return pages.overview(replace(visit, claims=claims), self.now_ms())
+
+    def _submit(self, claims: WristbandClaims, payee: Payee | None, submission: str) -> WristbandClaims:
+        """Seal and store a claim, unless this form was sent before. Return the wristband's claims."""
+        # The random `submission` is not stored, so the hash does not help to guess the bank details.
+        details = [submission, *(() if payee is None else (getattr(payee, name) for name in PAYEE_FIELDS))]
+        digest = hashlib.sha256("\n".join(details).encode()).digest() if submission else secrets.token_bytes(32)
+        if any(stored.submission == digest for stored in claims.stored):
+            return claims
+        claim, dropped = claims.add(secrets.token_bytes(CLAIM_ID_BYTES), self.now_ms(), payee)
+        sealed = seal_claim(claim, self.settings.claim_public_key, secrets.token_bytes(_SEED_BYTES))
+        visible = (claim.id, claim.wristband, claim.time_ms, claim.original, payee is None, claim.contested)
+        self.store.add(StoredClaim(*visible, claims.browser, digest), sealed, dropped)
+        return replace(claims, stored=self.store.of_wristband(claim.wristband))
+
+    def _check_code(self, number: str, code: str) -> bytes | None:
+        """Return the wristband that the code opens. If several share the number, the code tells them apart."""
+        if (credentials := parse_credentials(number, code)) is None:
+            return None
+        prefix, code = credentials
+        key = self.settings.access_key
+        return next((one for one in self.ledger.find(prefix) if is_access_code(key, one, code)), None)
+
+    def _ticket(self, wristband: bytes) -> str:
+        return (wristband + hmac.digest(self.settings.access_key, _TICKET_DOMAIN + wristband, "sha256")[:16]).hex()
+
+    def _check_ticket(self, ticket: str) -> bytes | None:
+        if (match := _TICKET.fullmatch(ticket)) is None:
+            return None
+        wristband = bytes.fromhex(match[1])
+        return wristband if hmac.compare_digest(ticket, self._ticket(wristband)) else None
+
+    def _open(self, wristband: bytes, browser_secret: str) -> Visit | None:
+        statement, ledger = self.ledger.statement(wristband)
+        if statement is None:
+            return None
+        if ledger.config is None:
+            raise LedgerUnavailable("the ledger has no venue configuration yet: run 'tapmesh venue publish'")
+        # Hashed with the wristband, so that the file does not show which claims came from one person.
+        browser = hashlib.sha256(wristband + browser_secret.encode()).digest()
+        claims = WristbandClaims(statement, self.store.of_wristband(wristband), browser)
+        fragment = access_link(None, self.settings.access_key, wristband)
+        return Visit(claims, ledger, ledger.config, self._ticket(wristband), fragment)
+
+
+def _parse_form(body: bytes) -> dict[str, str]:
+    try:
+        return dict(parse_qsl(body.decode(errors="replace"), keep_blank_values=True, max_num_fields=_FORM_FIELDS_MAX))
+    except ValueError:
+        return {}
+
+
+def _with_header(response: Response, name: str, value: str) -> Response:
+    return replace(response, headers={**response.headers, name: value})

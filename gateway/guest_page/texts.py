@@ -1,0 +1,94 @@
+"""The page's fixed texts, by the names that its templates use, and the choice of language."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+from typing import Final
+
+from mesh.messages import _, render
+from mesh.payouts.payee import PayeeField
+from mesh.translations import LANGUAGES, shipped_catalogue
+
+LANGUAGE_NAMES: Final = {"en": "English", "de": "Deutsch", "fr": "Français"}
+
+LABELS: Final = {
+    "title": _("Your wristband balance"),
+    "sign_in_help": _(
+        "Scan the QR code on your top-up receipt, or enter the details here. Any bar can show you your access code."
+    ),
+    "number": _("Wristband number"),
+    "code": _("Access code"),
+    "sign_in": _("Show balance"),
+    "balance": _("Balance"),
+    "claim": _("Get your balance back"),
+    "claim_help": _("The organiser transfers what is left on the wristband after the event."),
+    "correct": _("Change your claim"),
+    "correct_help": _("Your new claim replaces the earlier one, unless that is already being paid."),
+    "compete": _("Make another claim"),
+    "compete_help": _(
+        "A claim can be changed only in the browser that sent it. If you name another account here, the organiser "
+        "checks both claims before paying."
+    ),
+    "name": _("Account holder's name"),
+    "account": _("IBAN"),
+    "abroad": _("My account is outside SEPA"),
+    "abroad_help": _("If your account has no IBAN, enter its number above. Your bank may charge a fee."),
+    "bic": _("BIC (SWIFT code)"),
+    "address": _("Account holder's address"),
+    "next": _("Continue"),
+    "donate": _("Donate the balance instead"),
+    "privacy": _(
+        "Your bank details are encrypted at once, and only the organiser can read them. A cookie lets you change your "
+        "claim in this browser."
+    ),
+    "check": _("Check your details"),
+    "check_help": _("The name must match the bank account, or the bank may reject the transfer."),
+    "confirm": _("Send claim"),
+    "check_donation": _("Donate your balance?"),
+    "check_donation_help": _("You donate all that is left on the wristband after the event. It will not be paid out."),
+    "confirm_donation": _("Confirm donation"),
+    "back": _("Back"),
+    "history": _("Transactions"),
+    "another": _("Check another wristband"),
+    "legal": _("Privacy and legal notice"),
+    "start": _("Go to the start page"),
+}
+PAYEE_ERRORS: Final[dict[PayeeField, str]] = {
+    "name": _("Enter the account holder's name, in at most 70 characters."),
+    "account": _("This IBAN or account number is not valid. Check it for missing or mistyped characters."),
+    "bic": _("This account is outside SEPA. Enter its bank's BIC, which has 8 or 11 characters."),
+    "address": _("Enter the account holder's address with the country, in at most 140 characters."),
+}
+NO_MATCH: Final = _(
+    "No wristband matches this number and access code. Check both. A new wristband may take a while to appear here."
+)
+TOO_MANY_ATTEMPTS: Final = _("Too many failed attempts from your network. Wait a minute, then try again.")
+UNAVAILABLE: Final = _("This page is temporarily unavailable. Your balance is safe. Please try again later.")
+NOT_FOUND: Final = _("This page does not exist.")
+
+
+@cache
+def labels(language: str) -> Mapping[str, str]:
+    catalogue = shipped_catalogue(language)
+    return {name: render(message, catalogue) for name, message in LABELS.items()}
+
+
+def choose_language(chosen: str, accept_language: str) -> str:
+    """Return the language that the guest chose, or else the browser's most preferred one that is available.
+
+    >>> choose_language("", "nl, en;q=0.5, de-CH;q=0.8")
+    'de'
+    """
+    if chosen in LANGUAGES:
+        return chosen
+    best, best_weight = LANGUAGES[0], 0.0
+    for item in accept_language.lower().replace(" ", "").split(","):
+        tag, _separator, quality = item.partition(";q=")
+        try:
+            language, weight = tag.partition("-")[0], float(quality or 1)
+        except ValueError:
+            continue
+        if language in LANGUAGES and weight > best_weight:
+            best, best_weight = language, weight
+    return best

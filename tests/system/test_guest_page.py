@@ -1,0 +1,144 @@
+"""A guest claims a balance in Chromium, through the nginx configuration in deploy/, on the real program."""
+
+import re
+import socket
+import ssl
+from contextlib import ExitStack, closing
+from http.client import HTTPSConnection
+
+import pytest
+
+from gateway.guest_page.attempts import FAILURES_IN_A_BURST
+from mesh.core.access_code import access_link
+from mesh.payouts.claim import without_corrected
+from mesh.shell.office.guest_page import GuestPageClient, claim_key
+from tests.support.backends.webhook import write_certificate
+from tests.support.browser.chromium import Chromium
+from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
+from tests.support.paths import TREE
+from tests.support.processes.commands import GUEST_PAGE
+from tests.support.processes.daemons import Daemon
+from tests.support.processes.deployment import LISTEN, port_of
+from tests.support.processes.programs import PATIENCE_S, Program, eventually, free_tcp_ports, run_ok
+
+
+def write_nginx_config(directory, https_port, http_port, page_port):
+    """Change only what a test must: the addresses and the paths."""
+    site = (TREE / "deploy/nginx/tapmesh-guest-page.conf").read_text("utf-8")
+    for pattern, replacement in (
+        (r"listen \[::\].*", ""),
+        ("listen 443", f"listen 127.0.0.1:{https_port}"),
+        ("listen 80", f"listen 127.0.0.1:{http_port}"),
+        (":7445", f":{page_port}"),
+        ("/etc/letsencrypt/[^;]*", f"{directory}/tls.pem"),
+        ("/var/log/nginx", str(directory)),
+    ):
+        site, count = re.subn(pattern, replacement, site)
+        assert count, pattern
+    temporary = " ".join(f"{kind}_temp_path {directory};" for kind in "client_body proxy fastcgi uwsgi scgi".split())
+    config = f"daemon off; master_process off; pid {directory}/pid; events {{}} http {{ {temporary}\n{site} }}"
+    (directory / "nginx.conf").write_text(config, "utf-8")
+    write_certificate(directory / "tls.pem")
+    return directory / "nginx.conf"
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def start_nginx(stack, program, directory, page_port):
+    """Return the HTTPS port."""
+    directory.mkdir()
+    port, http_port = free_tcp_ports(2)
+    command = [program, "-e", "stderr", "-c", write_nginx_config(directory, port, http_port, page_port)]
+    stack.enter_context(Daemon(command, directory / "daemon.log", as_root=True))
+    eventually(lambda: is_listening(port))
+    return port
+
+
+def request(port, method, path, body=None, **headers):
+    connection = HTTPSConnection("127.0.0.1", port, timeout=PATIENCE_S, context=ssl.create_default_context())
+    with closing(connection):
+        connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
+        return connection.getresponse().status
+
+
+class Phone:
+    def __init__(self, page):
+        self.page = page
+
+    def sees(self, text):
+        self.page.until(f"!window.isLeaving && document.readyState === 'complete' && {self._shows(text)}")
+        assert self.page.run("document.documentElement.scrollWidth") <= 390
+
+    def _shows(self, text):
+        return f"document.body.innerText.includes({text!r})"
+
+    def do(self, script):
+        """Run a script that leaves the page. The delay lets the driver respond first."""
+        self.page.run(f"window.isLeaving = true; void setTimeout(() => {{ {script} }})")
+
+    def click(self, selector, **fields):
+        for name, value in fields.items():
+            self.page.run(f"document.getElementById({name!r}).value = {value!r}")
+        self.do(f"document.querySelector({selector!r}).click()")
+
+
+@pytest.mark.full
+def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, require_program, monkeypatch):
+    with ExitStack() as stack:
+        event = stack.enter_context(GuestEvent(tmp_path, create_office(tmp_path / "event")))
+        settings, proxy = tmp_path / "guest-page.json", tmp_path / "nginx"
+        run_ok(GUEST_PAGE, "settings", "--venue", event.office, "--out", settings)
+        paths = ("--settings", settings, "--ledger", event.ledger_address, "--dir", tmp_path / "page")
+        program = stack.enter_context(Program(GUEST_PAGE, "run", *paths, *LISTEN, "--json"))
+        port = start_nginx(stack, require_program("nginx"), proxy, port_of(program))
+        monkeypatch.setenv("SSL_CERT_FILE", str(proxy / "tls.pem"))
+        address = f"https://127.0.0.1:{port}/"
+        link = access_link(address, event.settings.access_key, event.band.card)
+        options = ("--ignore-certificate-errors", "--accept-lang=en")
+        browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile", *options))
+
+        phone = Phone(browser.open(link, 390, 844))
+        phone.sees("2 × Beer 0.4")
+        for account in (OTHER_IBAN, IBAN):
+            phone.click("#claim button", name="Jörg Müßig", account=account)
+            phone.sees("Check your details")
+            phone.click("[value=confirm]")
+            phone.sees("Claim received")
+        phone.do("location.reload()")
+        phone.sees("Change your claim")
+
+        office = GuestPageClient(event.authority, address)
+        claims = [claim_key(event.authority).open(sealed) for _, sealed in office.fetch_claims()]
+        (claim,) = without_corrected(claims)
+        assert (len(claims), claim.payee.name, claim.payee.account) == (2, "Jörg Müßig", IBAN)
+
+        friend = event.issue(2, 800)
+        event.release(event.pay(claim, 3700))
+
+        def shows_payout():
+            phone.do("location.reload()")
+            phone.sees("Beer 0.4")
+            return "Transfer sent" in phone.page.run("document.body.innerText")
+
+        eventually(shows_payout)
+        phone.click("nav [lang=de]")
+        phone.sees("Überweisung veranlasst")
+        phone.do(f"location.hash = {access_link(None, event.settings.access_key, friend.card)!r}")
+        phone.sees("Guthaben zurückerhalten")
+        assert phone.page.run("document.getElementById('balance').innerText") == "8.00"
+        assert office.erase_claims([claim.id]) == 2
+
+        guesses = (request(port, "POST", "/", "code=0", x_forwarded_for=f"192.0.2.{n}") for n in range(250))
+        assert next(n for n, status in enumerate(guesses) if status == 429) >= FAILURES_IN_A_BURST
+        code = link.rpartition("-")[2]
+        assert request(port, "GET", f"/%23{code}?{code}", referer=link) == 404
+        assert request(port, "POST", f"/?{code}", content_length="20000") == 413
+        program.process.terminate()
+        assert program.wait() == 0
+        assert request(port, "GET", f"/?{code}") == 502
+        eventually(lambda: " GET 502 " in (proxy / "tapmesh-guest-page.log").read_text("utf-8"))
+        logs = "".join(path.read_text("utf-8") for path in proxy.glob("*.log")) + program.stderr.read()
+    assert not [secret for secret in (code, IBAN, event.band.card.hex()) if secret in logs]

@@ -1,0 +1,139 @@
+"""Signing in, the limit on attempts, and what the public server must not reveal."""
+
+from ipaddress import ip_network
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.guest_page import site
+from gateway.guest_page.attempts import FAILURES_IN_A_BURST, SECONDS_PER_FAILURE, AttemptLimit, identify_client
+from gateway.guest_page.claim_store import ClaimStore
+from gateway.guest_page.cli import guest_page
+from gateway.guest_page.settings import read_page_settings
+from mesh.core.access_code import access_link
+from mesh.errors import LocalError
+from mesh.shell.office.guest_page import office_token
+from tests.support.factory import Wristband
+from tests.support.guest_page import IBAN, Guest
+
+WRONG = {"code": "00000-00000"}
+
+
+def test_typed_and_scanned_credentials(event, guest):
+    number, code = event.credentials().values()
+    typed = {"number": f" {number.upper().replace('-', ' ').replace('0', 'O')}", "code": code.lower().replace("1", "l")}
+    link = access_link("https://example.org/", event.settings.access_key, event.band.card)
+    assert [guest.post(form).status for form in (typed, {"number": link})] == [200, 200]
+
+
+def test_wrong_code_and_unknown_wristband_get_one_answer(event, guest):
+    unknown = Wristband(event.venue, 9)
+    forms = [
+        event.credentials() | WRONG,
+        event.credentials(unknown),
+        {"number": access_link(None, event.settings.access_key, unknown.card)},
+        {"ticket": event.band.card.hex() + "0" * 32},
+        {"number": "' OR 1=1 --\0", "code": "é" * 10},
+        {f"field{number}": "" for number in range(100)},
+    ]
+    first, *others = (guest.post(form).response for form in forms)
+    assert first.status == 403 and others == [first] * len(others)
+
+
+def test_failures_are_limited_per_client_and_never_per_wristband(event, guest):
+    signed_in = Guest(event)
+    signed_in.sign_in()
+    statuses = [guest.post(event.credentials() | WRONG).status for _ in range(FAILURES_IN_A_BURST + 1)]
+    assert statuses == [403] * FAILURES_IN_A_BURST + [429]
+    assert guest.sign_in().status == 429, "otherwise guessing could go on"
+    assert Guest(event, x_forwarded_for="192.0.2.9").sign_in().status == 429
+    assert Guest(event, "127.0.0.1", x_forwarded_for="192.0.2.1").sign_in().status == 429
+    assert Guest(event, "192.0.2.2").sign_in().status == 200
+    assert signed_in.submit("donate").status == 200, "a guest at the same address can finish"
+    event.seconds += SECONDS_PER_FAILURE
+    assert [guest.sign_in().status for _ in range(3)] == [200] * 3, "successes cost nothing"
+
+
+@pytest.mark.parametrize(
+    ("peer", "forwarded", "same_as"),
+    [
+        ("10.0.0.1", "203.0.113.5, 192.0.2.1", "192.0.2.1"),
+        ("::ffff:10.0.0.1", "192.0.2.1, 10.0.0.2", "192.0.2.1"),
+        ("10.0.0.1", "nonsense", "10.0.0.1"),
+        ("10.0.0.1", "2001:db8:0:ff::1", "2001:db8::2"),
+        ("192.0.2.1", "203.0.113.5", "192.0.2.1"),
+    ],
+)
+def test_client_address(peer, forwarded, same_as):
+    client = identify_client(peer, forwarded, [ip_network("10.0.0.0/24")])
+    assert client == identify_client(same_as, "", []) != identify_client("2001:db8:0:100::1", "", [])
+
+
+def test_memory_for_attempts_is_bounded():
+    limit = AttemptLimit(clients_max=3)
+    for number in range(FAILURES_IN_A_BURST):
+        limit.record_failure(b"persistent", 0)
+        limit.record_failure(bytes([number]), 0)
+    assert len(limit) == 3 and limit.wait_s(b"persistent", 0) == SECONDS_PER_FAILURE
+
+
+def test_every_page_is_private_and_confined(event):
+    guest = Guest(event, x_forwarded_proto="https")
+    for page in (guest.request("GET"), guest.request("GET", "/missing"), guest.post({}), guest.claim()):
+        headers = page.response.headers
+        assert (headers["cache-control"], headers["referrer-policy"]) == ("no-store", "no-referrer")
+        assert "default-src 'none'" in headers["content-security-policy"]
+    assert headers["set-cookie"].endswith("; HttpOnly; SameSite=Strict; Secure")
+
+
+def test_unexpected_error_is_reported_without_the_request(event, guest, monkeypatch):
+    def fail(*details):
+        raise ValueError(details)
+
+    monkeypatch.setattr(site, "make_payee", fail)
+    guest.sign_in()
+    assert guest.submit("claim", name="Ada", account=IBAN).status == 503
+    (report,) = event.reports
+    assert "ValueError" in report and IBAN not in report
+
+
+def test_office_routes_need_the_token_and_valid_input(event, guest):
+    for stranger in (guest, Guest(event, authorization=f"Bearer {event.settings.office_token_hash.hex()}")):
+        assert stranger.request("GET", "/office/claims").status == 401
+        assert stranger.request("POST", "/office/erase", b'{"ids": []}').status == 401
+    office = Guest(event, authorization=f"Bearer {office_token(event.authority)}")
+    assert office.request("GET", "/office/claims", after="9" * 30).status == 400
+    assert office.request("POST", "/office/erase", b'{"ids": [1]}').status == 400
+    assert office.request("GET", "/office/erase").status == 405
+
+
+def test_settings_file_is_private_and_has_no_secret_of_the_office(event):
+    path = event.directory / "settings.json"
+    result = CliRunner().invoke(guest_page, ["settings", "--venue", str(event.office), "--out", str(path)])
+    assert result.exit_code == 0, result.output
+    assert path.stat().st_mode & 0o077 == 0
+    assert read_page_settings(path).access_key == event.settings.access_key
+    assert office_token(event.authority) not in path.read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    ("option", "message"),
+    [("--time-zone=Berlin", "unknown time zone"), ("--legal-url=javascript:alert(1)", "must begin with https")],
+)
+def test_bad_settings_are_refused(office, tmp_path, option, message):
+    result = CliRunner().invoke(guest_page, ["settings", f"--venue={office[0]}", f"--out={tmp_path / 's'}", option])
+    assert result.exit_code and message in result.output and not (tmp_path / "s").exists()
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"version": 1}', "\0"])
+def test_damaged_settings_file(tmp_path, text):
+    (path := tmp_path / "settings.json").touch(0o600)
+    path.write_text(text, "utf-8")
+    with pytest.raises(LocalError, match="is not a settings file"):
+        read_page_settings(path)
+
+
+def test_claims_of_another_event_are_left_alone(tmp_path):
+    ClaimStore(tmp_path, b"one").close()
+    with pytest.raises(LocalError, match="another event"):
+        ClaimStore(tmp_path, b"other")

@@ -1,0 +1,142 @@
+"""A claim's life on the page, from the form to the payout and its erasure."""
+
+import pytest
+
+from gateway.guest_page import office_api
+from mesh.entries.bank_payout import ReversalReason
+from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
+from mesh.payouts.claim import without_corrected
+from mesh.payouts.payee import Payee
+from mesh.shell.office import guest_page as client_module
+from mesh.shell.office.authority import create_authority
+from mesh.shell.office.guest_page import GuestPageClient, GuestPageError, claim_key
+from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
+
+
+def stored_bytes(event):
+    return b"".join(path.read_bytes() for path in (event.directory / "page").iterdir())
+
+
+def test_claim_is_confirmed_then_sealed(event, guest):
+    guest.sign_in()
+    review = guest.submit("claim", name=' "Jörg" <b>Müßig ', account="de89-3704 0044 0532 0130 00")
+    assert '"Jörg" <b>Müßig' in review.text and "DE89 3704 0044 0532 0130 00" in review.text
+    assert event.claims() == []
+    assert "Claim received" in guest.submit("confirm", step="confirm").text
+    (claim,) = event.claims()
+    assert (claim.wristband, claim.payee) == (event.band.card, Payee('"Jörg" <b>Müßig', IBAN))
+    assert not [text for text in (IBAN, IBAN[-8:], "Müßig") if text.encode() in stored_bytes(event)]
+
+
+def test_mistyped_iban_is_marked_and_nothing_typed_is_lost(event, guest):
+    guest.sign_in()
+    page = guest.submit("claim", name="Ada", account=IBAN[:-1] + "1")
+    assert page.status == 422 and "not valid" in page.text
+    guest.submit("claim", account=IBAN)
+    assert guest.submit("confirm", step="edit").forms["claim"]["name"] == "Ada"
+    assert event.claims() == []
+
+
+def test_account_outside_sepa_needs_a_bic_and_an_address(event, guest):
+    guest.sign_in()
+    assert "outside SEPA. Enter" in guest.submit("claim", name="Ada", account="TR330006100519786457841326").text
+    assert "Enter the account holder's address" in guest.submit("claim", bic="TGBATRIS").text
+    guest.submit("claim", address="1 Main Street, Izmir, Türkiye")
+    guest.submit("confirm", step="confirm")
+    assert event.claims()[0].payee.country == "TR"
+
+
+def test_form_sent_twice_makes_one_claim_even_without_cookies(event, guest):
+    guest.sign_in()
+    form = guest.submit("claim", name="Ada", account=IBAN).forms["confirm"] | {"step": "confirm"}
+    for sender in (guest, guest, Guest(event)):
+        assert "Claim received" in sender.post(form).text
+    assert len(event.claims()) == 1
+
+
+def test_only_the_same_browser_corrects_a_claim(event, guest):
+    guest.claim(OTHER_IBAN)
+    assert "several claims" not in guest.claim(IBAN).text
+    assert [claim.payee.account for claim in without_corrected(event.claims())] == [IBAN]
+    thief = Guest(event)
+    assert "Submitted from another browser" in thief.sign_in().text
+    thief.claim(OTHER_IBAN)
+    assert [claim.payee.account for claim in without_corrected(event.claims())] == [IBAN, OTHER_IBAN]
+    assert "several claims" in guest.sign_in().text
+
+
+def test_flood_of_claims_neither_locks_the_guest_out_nor_hides_the_competition(event, guest):
+    for _ in range(CLAIMS_PER_WRISTBAND_MAX):
+        Guest(event).claim(OTHER_IBAN)
+    guest.claim(IBAN)
+    assert event.claims()[-1].payee.account == IBAN
+    thief = Guest(event)
+    for _ in range(CLAIM_VERSIONS_MAX + 1):
+        thief.claim(OTHER_IBAN)
+    assert len(event.claims()) == CLAIMS_PER_WRISTBAND_MAX + CLAIM_VERSIONS_MAX - 1
+    assert without_corrected(event.claims())[-1].contested
+
+
+def test_claim_is_paid_returned_and_made_again(event, guest):
+    guest.claim(OTHER_IBAN)
+    payout = event.pay(event.claims()[0], 3700)
+    assert "Being paid" in guest.sign_in().text and "0.00 EUR" in guest.page.text and not guest.page.forms
+    event.release(payout)
+    assert "The transfer of EUR 37.00 was released" in guest.sign_in().text
+    event.reverse(payout)
+    assert "Transfer returned" in guest.sign_in().text and "37.00 EUR" in guest.page.text
+    assert "Claim received" in guest.claim(IBAN).text and "returned" not in guest.page.text
+    first, second = event.claims()
+    assert second.corrects is None
+    assert second.time_ms > event.ledger.card(first.wristband).books.account.payouts[0].time_ms, "despite the clocks"
+    event.release(event.pay(second, 3700))
+    assert "Transfer sent" in guest.sign_in().text and "not used" not in guest.page.text
+
+
+def test_cancelled_payout_and_late_credit_need_no_new_claim(event, guest):
+    guest.claim()
+    (claim,) = event.claims()
+    event.reverse(event.pay(claim, 3700), ReversalReason.CANCELLED)
+    assert "Claim received" in guest.sign_in().text and "Being paid" not in guest.page.text
+    event.release(event.pay(claim, 3700))
+    event.band.top_up(event.till, 500)
+    event.upload()
+    assert all(words in guest.sign_in().text for words in ("5.00 EUR", "Claim received", "Transfer sent"))
+    for _ in range(CLAIM_VERSIONS_MAX + 1):
+        guest.claim(OTHER_IBAN)
+    assert claim in event.claims(), "a restored office needs the claim that was paid"
+
+
+def test_correction_that_came_too_late_is_reported(event, guest):
+    guest.claim(OTHER_IBAN)
+    guest.claim(IBAN)
+    event.pay(event.claims()[0], 3700)
+    assert "Your latest claim was not used" in guest.sign_in().text
+
+
+def test_donation(event, guest):
+    guest.sign_in()
+    assert "Donate your balance?" in guest.submit("donate").text
+    assert "Donation received" in guest.submit("confirm", step="confirm").text
+    (claim,) = event.claims()
+    assert claim.payee is None
+    event.pay(claim, 3700)
+    assert "Thank you for donating EUR 37.00" in guest.sign_in().text
+
+
+def test_office_fetches_in_pages_and_erases_for_real(event, guest, monkeypatch):
+    for module in (office_api, client_module):
+        monkeypatch.setattr(module, "CLAIMS_PER_REQUEST_MAX", 2)
+    guest.claim(OTHER_IBAN)
+    guest.claim(IBAN)
+    Guest(event).claim()
+    claims = event.claims()
+    with serving(event.server) as address:
+        client = GuestPageClient(event.authority, address)
+        fetched = dict(client.fetch_claims())
+        assert [claim_key(event.authority).open(sealed) for sealed in fetched.values()] == claims
+        assert client.erase_claims([bytes(16), b"x" * 16, claims[1].id]) == 2, "with its earlier version"
+        assert list(dict(client.fetch_claims())) == [claims[2].id]
+        with pytest.raises(GuestPageError, match="does not accept this office"):
+            GuestPageClient(create_authority(event.directory / "other", "Other"), address).erase_claims([claims[2].id])
+    assert [sealed[40:72] in stored_bytes(event) for sealed in fetched.values()] == [False, False, True]
