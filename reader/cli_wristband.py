@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.output import exit_on_error
+from reader.chips.hidden_state import FACTORY_STATE
 from reader.chips.image import BadImage, blank_image, load_image, newest_seq, save_image, slot_records
 from reader.chips.timing import LAYOUTS, Chip, whole_tap
 
@@ -30,6 +31,7 @@ _CHIP = click.option(
     show_default=True,
     help="Chip type of a new wristband.",
 )
+_WITH_KEYS = click.option("--with-keys", is_flag=True, help="Act as a thief who has a keyed wristband's keys.")
 
 
 @wristband.command()
@@ -42,16 +44,25 @@ _CHIP = click.option(
     type=click.FloatRange(0, 1000),
     help="Override the milliseconds to write one block (16 bytes on iso-dep and ntag424, else 4).",
 )
-@click.option("--tear-after", type=click.IntRange(0, 106), help="Interrupt a write after this many bytes.")
+@click.option(
+    "--tear-after",
+    type=click.IntRange(0, 106),
+    help="Interrupt a write after this many bytes. An ntag424 then keeps all of that write or none.",
+)
+@click.option(
+    "--tear-at-command", type=click.IntRange(1), help="Execute this many commands, and leave before the last response."
+)
 @click.option("--no-waiting", is_flag=True, help="Respond immediately, without emulating chip timing.")
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
-def run(
+def run(  # noqa: PLR0913 - one parameter per option
+    *,
     port: int,
     image: Path,
     serial: str | None,
     chip: str,
     block_ms: float | None,
     tear_after: int | None,
+    tear_at_command: int | None,
     no_waiting: bool,
     as_json: bool,
 ) -> None:
@@ -69,7 +80,7 @@ def run(
     with exit_on_error():
         if not image.exists():
             save_image(image, blank_image(_parse_serial(serial), Chip(chip)))
-        emulator = Emulator(image, port, pace, tear_after, report)
+        emulator = Emulator(image, port, pace, tear_after, report, tear_at_command)
     report("ready", 0)
     with suppress(PulledAway, KeyboardInterrupt):
         emulator.run()
@@ -89,14 +100,20 @@ def new(file: Path, serial: str | None, chip: str) -> None:
 
 @wristband.command()
 @click.argument("file", type=_IMAGE)
+@click.option("--as-phone", is_flag=True, help="Fail unless a phone could read the records.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-def show(file: Path, as_json: bool) -> None:
+def show(file: Path, as_phone: bool, as_json: bool) -> None:
     """Show the records in a wristband image.
 
-    Signatures and MACs are not verified. Amounts are in minor currency units.
+    Signatures and MACs are not verified. Amounts are in minor currency units. This looks inside the emulated chip,
+    so it also shows the records of a keyed wristband, which a phone cannot read.
     """
     with exit_on_error():
         image = load_image(file)
+        if as_phone:
+            from reader.chips.phone import require_readable  # noqa: PLC0415 - nfcpy is slow to import
+
+            require_readable(image)
     slots = [
         None
         if record is None
@@ -104,62 +121,98 @@ def show(file: Path, as_json: bool) -> None:
             "seq": record.seq,
             "balance_minor": record.balance,
             "offline_spent_minor": record.offline_spent,
-            "card": None if image.chip in LAYOUTS else record.card.hex(),
+            "card": None if image.chip in LAYOUTS or image.is_keyed else record.card.hex(),
             "reader": record.reader.hex(),
             "parent": record.parent.hex(),
         }
-        for record in slot_records(image.memory)
+        for record in slot_records(image.memory, is_keyed=image.is_keyed)
     ]
-    history = sorted({newest_seq(memory) for memory in image.history})
+    history = sorted({newest_seq(memory, is_keyed=image.is_keyed) for memory in image.history})
+    generation, failures = image.state.generation, sum(key.total_failures for key in image.state.keys)
     if as_json:
         data = {"chip": image.chip.value, "uid": image.uid.hex(), "serial": image.serial.hex(), "slots": slots}
-        click.echo(json.dumps({**data, "history_seqs": history}))
+        keys = {"key_generation": generation, "failed_authentications": failures}
+        click.echo(json.dumps({**data, "history_seqs": history, **keys}))
         return
     click.echo(f"{image.chip.value}  uid {image.uid.hex()}  serial {image.serial.hex() or 'none'}")
+    if image.is_keyed:
+        click.echo(f"keyed, generation {generation}: a phone cannot read, roll back or erase it")
+    if failures:
+        click.echo(f"failed authentications: {failures}")
     for index, slot in enumerate(slots):
         fields = {} if slot is None else {name: value for name, value in slot.items() if value is not None}
         summary = "  ".join(f"{name} {value}" for name, value in fields.items()) or "empty or torn"
         click.echo(f"slot {index}: {summary}")
-    click.echo(f"can be rolled back to seq {', '.join(map(str, history)) or 'nothing: it was never written'}")
+    condition = "with its keys, " if image.is_keyed else ""
+    click.echo(
+        f"{condition}can be rolled back to seq {', '.join(map(str, history)) or 'nothing: it was never written'}"
+    )
 
 
 @wristband.command()
 @click.argument("source", type=_IMAGE)
 @click.argument("target", type=_IMAGE)
-def clone(source: Path, target: Path) -> None:
-    """Clone a wristband, including its uid and serial number."""
+@_WITH_KEYS
+def clone(source: Path, target: Path, with_keys: bool) -> None:
+    """Clone a wristband, including its uid and serial number.
+
+    A keyed wristband's keys cannot be copied. Its clone is an unkeyed chip with the records that a sniffer would see.
+    """
     with exit_on_error():
-        save_image(target, load_image(source))
+        image = load_image(source)
+        loses_keys = image.is_keyed and not with_keys
+        save_image(target, replace(image, state=FACTORY_STATE, history=()) if loses_keys else image)
+    if loses_keys:
+        click.echo(f"{source} is keyed: the clone has its uid and records, but not its keys.")
 
 
 @wristband.command()
 @click.argument("file", type=_IMAGE)
 @click.option("--to", "seq", type=click.IntRange(0), required=True, help="Sequence number to restore.")
-def rollback(file: Path, seq: int) -> None:
+@_WITH_KEYS
+def rollback(file: Path, seq: int, with_keys: bool) -> None:
     """Restore an earlier state of a wristband, simulating a rollback attack."""
     with exit_on_error():
-        save_image(file, load_image(file).rolled_back(seq))
+        image = load_image(file)
+        if image.is_keyed and not with_keys:
+            raise BadImage(f"{file} is keyed, so a phone cannot roll it back: add --with-keys to simulate stolen keys")
+        save_image(file, image.rolled_back(seq))
+
+
+@wristband.command()
+@click.argument("file", type=_IMAGE)
+def erase(file: Path) -> None:
+    """Erase a wristband's records as a phone would, without a key or password."""
+    from reader.chips.phone import erased  # noqa: PLC0415 - nfcpy is slow to import
+
+    with exit_on_error():
+        save_image(file, erased(load_image(file)))
 
 
 @wristband.command("times")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def times_command(as_json: bool) -> None:
-    """Show each chip type's time per tap, computed from its data sheet.
+    """Show each chip type's time per tap, computed from data sheets and a capture of a real NTAG 424 DNA.
 
-    Time spent in the reader, on disk and on screen is not included.
+    "keyed" is a keyed NTAG 424 DNA. Time spent in the reader, on disk and on screen is not included.
     """
+    stages_by_tap = {}
+    for chip in Chip:
+        stages_by_tap[chip.value] = whole_tap(chip)
+        if chip in LAYOUTS:
+            stages_by_tap[f"{chip.value}, first tap"] = whole_tap(chip, is_first=True)
+    stages_by_tap["keyed"] = whole_tap(Chip.NTAG424, is_keyed=True)
+    stages_by_tap["keyed, rotating"] = whole_tap(Chip.NTAG424, is_keyed=True, rotates=True)
+    stages_by_tap["keyed, first tap"] = whole_tap(Chip.NTAG424, is_keyed=True, is_first=True)
     taps = {
-        f"{chip.value}{', first tap' if is_first else ''}": {
-            stage: round(cost.total_us / 1000, 1) for stage, cost in whole_tap(chip, is_first=is_first).items()
-        }
-        for chip in Chip
-        for is_first in ((False, True) if chip in LAYOUTS else (False,))
+        name: {stage: round(cost.total_us / 1000, 1) for stage, cost in stages.items()}
+        for name, stages in stages_by_tap.items()
     }
     if as_json:
         click.echo(json.dumps({name: {f"{stage}_ms": ms for stage, ms in tap.items()} for name, tap in taps.items()}))
         return
     for name, tap in taps.items():
-        stages = "  ".join(f"{stage.replace('_', ' ')} {ms:4.1f}" for stage, ms in tap.items())
+        stages = "  ".join(f"{stage.replace('_', ' ')} {ms:5.1f}" for stage, ms in tap.items())
         click.echo(f"{name:<20}  {stages}  = {sum(tap.values()):5.1f} ms")
 
 

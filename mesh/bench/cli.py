@@ -15,7 +15,7 @@ from mesh.bench.sync import measure_sync
 from mesh.bench.workload import WorkloadSize
 from mesh.commands.output import echo, exit_on_error
 from mesh.limits import BATCH_ENTRIES_MAX
-from reader.chips.timing import Chip
+from reader.chips.timing import LAYOUTS, Chip
 
 _DISKS = "This machine's disk, a RAM disk, or simulated flash storage."
 
@@ -70,6 +70,7 @@ def sync(
     show_default=True,
     help="The wristbands' chip. iso-dep exists only in the emulator.",
 )
+@click.option("--keyed", is_flag=True, help="Use keyed wristbands. Implies --chip ntag424.")
 @click.option(
     "--disk", type=click.Choice([disk.value for disk in BenchDisk]), default="here", show_default=True, help=_DISKS
 )
@@ -91,6 +92,7 @@ def tap(  # noqa: PLR0913 - one parameter per option
     *,
     taps: int,
     chip: str,
+    keyed: bool,
     disk: str,
     held: int,
     arriving: int,
@@ -107,7 +109,10 @@ def tap(  # noqa: PLR0913 - one parameter per option
     # Imported lazily: only this command needs the reader package and nfcpy.
     from mesh.bench.tap import TapWorkload, measure_tap  # noqa: PLC0415
 
-    workload = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, Chip(chip), frequent_checkpoints)
+    if keyed and Chip(chip) in LAYOUTS:
+        raise click.UsageError(f"{chip} chips have no keys: use --keyed with --chip ntag424")
+    model = Chip.NTAG424 if keyed else Chip(chip)
+    workload = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, model, frequent_checkpoints, keyed)
     result = measure_tap(workload, _quiet if as_json else echo)
     if as_json:
         click.echo(json.dumps(result))
@@ -232,7 +237,8 @@ def _show_tap(result: dict[str, Any]) -> None:
     if during := result["own_during_checkpoint_ms"]:
         count = result["taps_during_checkpoint"]
         echo(f"{count:,} taps during a checkpoint: software p50 {during['p50']:.2f}, p99.9 {during['p99_9']:.2f}")
-    echo(f"Air time is modelled for the chip {result['chip']}. The NFC reader's serial or USB link is excluded.")
+    chip = f"{result['chip']}, keyed" if result.get("keyed") else result["chip"]
+    echo(f"Air time is modelled for the chip {chip}. The NFC reader's serial or USB link is excluded.")
 
 
 def _show_sync(result: dict[str, Any]) -> None:

@@ -31,6 +31,7 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields
 from reader.card import card_id
 from reader.chips.image import blank_image
+from reader.chips.profile import KEYED_SERIAL
 from reader.chips.timing import LAYOUTS, Chip
 
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
@@ -57,6 +58,8 @@ class TapWorkload:
     chip: Chip = Chip.ISO_DEP
     frequent_checkpoints: bool = False
     """True to write checkpoints back to back. Normally they are rare during replication."""
+    is_keyed: bool = False
+    """True for keyed wristbands, whose chip must be NTAG 424 DNA."""
 
 
 def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
@@ -69,9 +72,7 @@ def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[st
         venue = BenchVenue(Path(scratch), CARD_MAC_KEY if workload.chip in LAYOUTS else None)
         base, sender = venue.device("before"), venue.device("sender")
         venue.publish(base, DOCUMENT)
-        wristbands = venue.fill(
-            base, _scale(workload.stored), workload.seed, partial(_card_id, workload.chip)
-        ).wristbands
+        wristbands = venue.fill(base, _scale(workload.stored), workload.seed, partial(_card_id, workload)).wristbands
         if len(wristbands) < workload.taps:
             raise LocalError(f"each tap needs its own wristband, but there are only {len(wristbands)}: increase --held")
         venue.fill(sender, _scale(workload.arriving), workload.seed + 1)
@@ -83,9 +84,9 @@ def _scale(entries: int) -> WorkloadSize:
     return WorkloadSize(entries, LOGS // 2, entries * 2 // 5, clones=0)
 
 
-def _card_id(chip: Chip, serial: bytes) -> bytes:
-    image = blank_image(serial, chip)
-    return card_id(CARD_ID_KEY, image.uid, image.serial)
+def _card_id(workload: TapWorkload, serial: bytes) -> bytes:
+    image = blank_image(serial, workload.chip)
+    return card_id(CARD_ID_KEY, image.uid, KEYED_SERIAL if workload.is_keyed else image.serial)
 
 
 @contextmanager
@@ -118,7 +119,16 @@ def _run_readers(
         flash, seed = workload.disk is BenchDisk.FLASH, workload.seed + readers
         interval = _FREQUENT_CHECKPOINT_ENTRIES if workload.frequent_checkpoints else SYSTEM_RUNTIME.checkpoint_entries
         job = ReaderJob(
-            str(bar), port, workload.arriving, unused, seed, flash, workload.gives_way, workload.chip.value, interval
+            str(bar),
+            port,
+            workload.arriving,
+            unused,
+            seed,
+            flash,
+            workload.gives_way,
+            workload.chip.value,
+            interval,
+            workload.is_keyed,
         )
         measurement = _run_reader(job, bar / "job.json")
         shutil.rmtree(bar)
@@ -155,6 +165,7 @@ def _summarise(workload: TapWorkload, readers: list[dict[str, Any]]) -> dict[str
             sum(reader["taken_in"] for reader in readers) / sum(reader["seconds"] for reader in readers)
         ),
         "chip": workload.chip.value,
+        "keyed": workload.is_keyed,
         "taps": len(taps),
         "lives": len(readers),
         "entries_before": workload.stored,

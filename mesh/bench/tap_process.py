@@ -20,7 +20,7 @@ import time
 from collections import Counter as Sums
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
@@ -29,7 +29,7 @@ import click
 import trio
 
 from mesh.bench.disk import FLASH_VFS, flash_vfs
-from mesh.bench.wristband import ActiveChip, driver_for, issued_image
+from mesh.bench.wristband import bench_chip_keys, driver_for, issued_image
 from mesh.core.kinds import Operation
 from mesh.entries.catalogue import Product
 from mesh.entries.latency_body import STAGES, Measure, TapTimes
@@ -40,6 +40,7 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.notice_text import author_name
 from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
+from reader.chips.emulator import ActiveChip
 from reader.chips.image import CardImage
 from reader.chips.profile import ChipProfile, DetectedChip
 from reader.chips.timing import Chip, activation, tap_commands
@@ -53,6 +54,7 @@ from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Amber, Green, Red, Screen
 from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.venue_views import VenueViews
+from reader.wristbands.terms import VenueTerms
 
 _Result = TypeVar("_Result")
 
@@ -85,6 +87,15 @@ class ReaderJob:
     """The value of a :class:`Chip`."""
     checkpoint_entries: int
     """See :attr:`Runtime.checkpoint_entries`."""
+    is_keyed: bool = False
+
+
+class KeyedVenue(VenueViews):
+    """The views of a reader that has received the wristband keys."""
+
+    def terms(self) -> VenueTerms | None:
+        terms = super().terms()
+        return None if terms is None else replace(terms, chip_keys=bench_chip_keys(terms.event))
 
 
 class ThreadTracker:
@@ -132,7 +143,7 @@ class BenchHardware:
     def present_wristband(self, image: CardImage) -> None:
         self.air_us.clear()
         self.passed_us.clear()
-        self._stages = [Measure[stage.upper()] for stage, _ in tap_commands(image.chip)]
+        self._stages = [Measure[stage.upper()] for stage, _ in tap_commands(image.chip, is_keyed=image.is_keyed)]
         self.image = image
         self._presented.set()
 
@@ -230,7 +241,8 @@ async def sell(job: ReaderJob) -> None:
     async with open_device(Path(job.directory), surroundings=surroundings) as device, trio.open_nursery() as nursery:
         hardware, pauses = BenchHardware(threads), GcPauseTimer()
         recorder = LatencyRecorder(surroundings.monotonic_us, lambda: pauses.total_us)
-        venue, identity = VenueViews(device.views, partial(author_name, device)), identity_of(device)
+        venue = (KeyedVenue if job.is_keyed else VenueViews)(device.views, partial(author_name, device))
+        identity = identity_of(device)
         journal = await open_journal(device)
         await warm(device, venue, identity, None)
         precedence = device.precedence if job.gives_way else TapPriority()  # Replication ignores a separate instance.
@@ -263,7 +275,8 @@ async def _run_taps(
         await orders.send(NewOrder(Operation.SALE, order.total_minor, products=order))
         await hardware.wait_for_screen(Amber)
         checkpoints_before = sync.device.checkpoints.written
-        hardware.present_wristband(issued_image(bytes.fromhex(serial), Chip(job.chip), bytes.fromhex(sealed)))
+        image = issued_image(bytes.fromhex(serial), Chip(job.chip), bytes.fromhex(sealed), is_keyed=job.is_keyed)
+        hardware.present_wristband(image)
         await hardware.wait_for_screen(Green)
         hardware.remove_wristband()
         (times,) = recorder.take()

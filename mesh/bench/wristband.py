@@ -5,45 +5,40 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from mesh.core.chip_keys import KEY_NUMBERS, MASTER_BYTES, ChipKeys
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from reader.card import record_of
-from reader.chips.emulator import activate_chip
+from reader.chips.emulator import ActiveChip
 from reader.chips.image import CardImage, blank_image
-from reader.chips.iso_dep import IsoDepChip
 from reader.chips.ntag21x import Ntag21xChip
+from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import ChipProfile, WristbandContext
+from reader.chips.provisioning import personalise_wristband
 from reader.chips.timing import LAYOUTS, Chip
 
 CARD_MAC_KEY: Final = bytes(CARD_MAC_KEY_BYTES)
 
 
-class ActiveChip:
-    """One activation of an emulated chip. `image` reflects every write."""
-
-    def __init__(self, image: CardImage) -> None:
-        self.image = image
-        self._respond = activate_chip(image)
-
-    def transceive(self, command: bytes) -> bytes:
-        """Execute one command without delay and return the chip's response."""
-        response = self._respond(command, self.image.memory)
-        if response.program:
-            self.image = self.image.programmed(response.offset, response.program)
-        return response.data
-
-
 def driver_for(image: CardImage, transceive: Callable[[bytes], bytes]) -> ChipProfile:
     if image.chip in LAYOUTS:
         return Ntag21xChip(image.uid, transceive, is_there=lambda: True)
-    return IsoDepChip(image.uid, transceive)
+    return Ntag424Chip(image.uid, transceive, is_emulated=image.chip is Chip.ISO_DEP)
 
 
-def issued_image(serial: bytes, chip: Chip, sealed: bytes) -> CardImage:
-    """Return a wristband with the record `sealed`, written as a till would: an NTAG21x also gets its password."""
+def bench_chip_keys(event: bytes) -> ChipKeys:
+    masters = {number: bytes([number + 1]) * MASTER_BYTES for number in KEY_NUMBERS}
+    return ChipKeys(event, masters, keys_new_wristbands=True, keyed_only=True)
+
+
+def issued_image(serial: bytes, chip: Chip, sealed: bytes, *, is_keyed: bool = False) -> CardImage:
+    """Return a wristband with the record `sealed`, written as a till would: with its password or its keys."""
     active, record = ActiveChip(blank_image(serial, chip)), record_of(sealed)
-    driver = driver_for(active.image, active.transceive)
-    driver.select()
-    driver.enter(WristbandContext(record.card, record.event, CARD_MAC_KEY))
+    driver, keys = driver_for(active.image, active.transceive), bench_chip_keys(record.event)
+    if is_keyed:
+        personalise_wristband(driver, keys)
+    else:
+        driver.select()
+    driver.enter(WristbandContext(record.card, record.event, CARD_MAC_KEY, keys))
     driver.read_slots()
     driver.write_slot(0, sealed)
     return active.image

@@ -1,12 +1,14 @@
 """Wristband emulator on nfcpy's `udp:` device, with realistic timing (:mod:`.timing`) and torn writes.
 
 :func:`activate_chip` models a chip's commands and :class:`BlockLink` the ISO-DEP transport, both without I/O.
-:class:`Emulator` adds the socket, delays and image file. It saves after each block, so `kill -9` really tears a write.
+:class:`Emulator` adds the socket, delays and image file. It saves after each block, so `kill -9` really tears a write,
+unless the chip writes it atomically.
 """
 
 from __future__ import annotations
 
 import math
+import secrets
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -17,10 +19,12 @@ import nfc.clf
 
 from mesh.errors import LocalError
 from reader.chips import timing
+from reader.chips.hidden_state import HiddenState
 from reader.chips.image import CardImage, load_image, save_image
 from reader.chips.iso_dep import AID, FILE_BYTES, INS_READ_BINARY, INS_SELECT, INS_UPDATE_BINARY, STATUS_OK
 from reader.chips.loopback import LoopbackWristband
 from reader.chips.ntag21x import PAGE_BYTES, SLOT_PAGES
+from reader.chips.ntag424_layout import Status
 from reader.chips.ntag424_memory import Ntag424
 from reader.chips.ntag_memory import NAK, PagedChip
 from reader.chips.timing import Chip
@@ -35,11 +39,8 @@ FRAME_WAITING_S: Final = 4096 / 13.56e6 * 2**FRAME_WAITING
 FRAME_PAYLOAD_BYTES: Final = timing.FRAME_BYTES[Chip.ISO_DEP] - timing.FRAME_HEAD_BYTES
 ANSWER_TO_SELECT: Final = bytes([0x05, 0x78, 0x80, FRAME_WAITING << 4, 0x00])
 """Frames of up to 256 bytes (FSCI 8), no CID."""
-ANSWERS_TO_SELECT: Final = {
-    Chip.ISO_DEP: ANSWER_TO_SELECT,
-    # The real chip announces FWI 7 (39 ms), which an emulator on a busy machine could exceed.
-    Chip.NTAG424: bytes([0x06, 0x77, 0x77, FRAME_WAITING << 4 | 1, 0x02, 0x80]),
-}
+ANSWERS_TO_SELECT: Final = {Chip.ISO_DEP: ANSWER_TO_SELECT, Chip.NTAG424: bytes.fromhex("067777710280")}
+"""NTAG 424 DNA announces frames of 128 bytes and FWI 7, which is 39 ms."""
 WAIT_MULTIPLIER_MAX: Final = 59
 LISTEN_S: Final = 0.5
 
@@ -55,7 +56,7 @@ class PortTaken(LocalError):
 
 
 class PulledAway(LocalError):
-    """The emulator tore a write, as requested by `tear_after_bytes`."""
+    """The emulator tore a write, as requested by `tear_after_bytes` or `tear_at_command`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +79,18 @@ class EmulatorResponse:
     data: bytes
     offset: int = 0
     program: bytes = b""
+    state: HiddenState | None = None
+    """The chip's keys, counters and settings after the command, if it has any."""
+    is_atomic: bool = False
+
+    def programmed_before_tear(self, count: int) -> bytes:
+        """Return what the memory receives if the chip leaves the field after `count` bytes of the write."""
+        return b"" if self.is_atomic and count < len(self.program) else self.program[:count]
+
+    def applied(self, image: CardImage, count: int | None = None) -> CardImage:
+        """Return the image after the command, or after a tear at `count` bytes of its write."""
+        image = image if self.state is None else image.with_state(self.state)
+        return image.programmed(self.offset, self.program if count is None else self.programmed_before_tear(count))
 
 
 class Applet:
@@ -110,16 +123,36 @@ class Applet:
                 return EmulatorResponse(STATUS_OK, offset, command[5:])
 
 
-def activate_chip(image: CardImage) -> Callable[[bytes, bytes], EmulatorResponse]:
+def activate_chip(
+    image: CardImage, random_bytes: Callable[[int], bytes] = secrets.token_bytes
+) -> Callable[[bytes, bytes], EmulatorResponse]:
     """Return the command handler `(command, memory) -> response` of a freshly activated chip."""
     match image.chip:
         case Chip.ISO_DEP:
             return Applet(image.serial).answer
         case Chip.NTAG424:
-            chip: Ntag424 | PagedChip = Ntag424()
+            chip: Ntag424 | PagedChip = Ntag424(image.uid, image.state, random_bytes)
         case ntag21x:
-            chip = PagedChip(timing.LAYOUTS[ntag21x])
-    return lambda command, memory: EmulatorResponse(*chip.answer(command, memory))
+            chip = PagedChip(timing.LAYOUTS[ntag21x], image.state)
+
+    def respond(command: bytes, memory: bytes) -> EmulatorResponse:
+        data, offset, program = chip.answer(command, memory)
+        return EmulatorResponse(data, offset, program, chip.state, timing.is_atomic_write(image.chip, command))
+
+    return respond
+
+
+class ActiveChip:
+    """One activation of an emulated chip, in memory and without delays. `image` reflects every command."""
+
+    def __init__(self, image: CardImage, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
+        self.image = image
+        self._respond = activate_chip(image, random_bytes)
+
+    def transceive(self, command: bytes) -> bytes:
+        response = self._respond(command, self.image.memory)
+        self.image = response.applied(self.image)
+        return response.data
 
 
 @dataclass(slots=True)
@@ -134,6 +167,8 @@ class BlockLink:
 
     def receive(self, block: bytes) -> tuple[bytes | None, bytes | None]:
         """Process one block and return (block to send, reassembled command). Either may be None."""
+        if len(block) > 1 + self.payload:
+            return None, None  # The chip cannot receive a frame above the size that it announced.
         control = block[0] if block else 0
         if control & 0xE2 == 0x02:
             self._number = control & 1
@@ -175,6 +210,8 @@ class Emulator:
     tear_after_bytes: int | None = None
     """If set, leave the field after programming this many more bytes."""
     report: Callable[[str, int], None] = lambda name, count: None
+    tear_at_command: int | None = None
+    """If set, leave the field after executing this many more commands, before the last response is sent."""
     _image: CardImage = field(init=False)
     _before: bytes | None = field(init=False, default=None)
     """Memory contents before the write in progress."""
@@ -227,8 +264,9 @@ class Emulator:
                     if not self._extend_waiting_time(response.program):
                         return
                     self._program(response)
+                self._finish(response)
                 reply = link.answer(response.data)
-                if response.data[-2:] == STATUS_OK:
+                if response.data[-2:] in {STATUS_OK, Status.OK.word, Status.MORE.word}:
                     self._wait(timing.command(chip, command).air_us)
 
     def _serve_type_2(self, received: bytes | None) -> None:
@@ -244,9 +282,21 @@ class Emulator:
             }
             if response.program:
                 self._program(response, completes_record=is_last)
+            self._finish(response)
             if response.data != NAK:
                 self._wait(timing.command(self._image.chip, received).air_us)
             received = self._exchange(response.data)
+
+    def _finish(self, response: EmulatorResponse) -> None:
+        """Save changed keys, counters and settings, and raise :class:`PulledAway` if this command is the last."""
+        if response.state is not None and response.state != self._image.state:
+            self._image = self._image.with_state(response.state)
+            save_image(self.path, self._image)
+        if self.tear_at_command is not None:
+            self.tear_at_command -= 1
+            if self.tear_at_command <= 0:
+                self.report("torn", 0)
+                raise PulledAway("pulled away before a response")
 
     def _exchange(self, reply: bytes | None) -> bytes | None:
         """Send a block (or stay silent) and return the next one; `None` when the field is gone."""
@@ -266,9 +316,10 @@ class Emulator:
     def _extend_waiting_time(self, program: bytes) -> bool:
         """Request a waiting time extension (WTX) if the write needs one. Return False if the field is gone."""
         needed_s = 1.5 * math.ceil(len(program) / timing.block_bytes(self._image.chip)) * self._block_us / 1e6
-        if needed_s <= FRAME_WAITING_S:
+        waiting_s = FRAME_WAITING_S * 2.0 ** ((ANSWERS_TO_SELECT[self._image.chip][3] >> 4) - FRAME_WAITING)
+        if needed_s <= waiting_s:
             return True
-        multiplier = min(math.ceil(needed_s / FRAME_WAITING_S), WAIT_MULTIPLIER_MAX)
+        multiplier = min(math.ceil(needed_s / waiting_s), WAIT_MULTIPLIER_MAX)
         return self._exchange(bytes([0xF2, multiplier])) is not None
 
     def _program(self, response: EmulatorResponse, *, completes_record: bool = True) -> None:
@@ -276,12 +327,13 @@ class Emulator:
         self._before = self._image.memory if self._before is None else self._before
         self.report("programming", len(response.program))
         remaining, size = self.tear_after_bytes, timing.block_bytes(self._image.chip)
-        end = len(response.program) if remaining is None else min(remaining, len(response.program))
+        end = len(response.program if remaining is None else response.programmed_before_tear(remaining))
         for start in range(0, end, size):
             time.sleep(self._block_us / 1e6)
             block = response.program[start : min(start + size, end)]
             self._image = self._image.programmed(response.offset + start, block)
-            save_image(self.path, self._image)
+            if not response.is_atomic or start + size >= end:
+                save_image(self.path, self._image)
         if remaining is not None and remaining <= len(response.program):
             self.report("torn", end)
             raise PulledAway(f"pulled away after {end} bytes of a write")

@@ -1,7 +1,8 @@
 """Image files of emulated wristbands: chip identity, memory and earlier memory snapshots.
 
 The format is deterministic CBOR, ``[1, uid(7), serial, memory, [earlier memory, ...]]``, replaced atomically. The
-memory size identifies the chip type. Real chips have no history; it exists to simulate rollback attacks.
+memory size identifies the chip type. A chip whose keys, counters or file settings differ from the factory's has
+version 2 and a sixth field (:mod:`.hidden_state`). Real chips have no history; it exists to simulate rollback attacks.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from mesh.core.codec import decode_array, encode
+from mesh.core.codec import Value, decode_array, encode
 from mesh.entries.packed_record import expand
 from mesh.entries.wristband_record import (
     RECORD_BYTES,
@@ -23,12 +24,16 @@ from mesh.entries.wristband_record import (
 )
 from mesh.errors import LocalError, PeerError
 from mesh.limits import CARD_IMAGE_BYTES_MAX, CARD_IMAGE_HISTORY_MAX
+from reader.chips.hidden_state import FACTORY_STATE, HiddenState
 from reader.chips.iso_dep import FILE_BYTES, NDEF_BYTES, SERIAL_BYTES, SLOTS
 from reader.chips.ntag21x import PAGE_BYTES
+from reader.chips.ntag424_layout import keyed_slots
 from reader.chips.ntag_memory import factory_memory, slots_of
 from reader.chips.timing import LAYOUTS, Chip
 
 IMAGE_VERSION: Final = 1
+HIDDEN_STATE_VERSION: Final = 2
+_OTHER_FIELDS_BYTES_MAX: Final = 2048
 UID_BYTES: Final = 7
 UID_MANUFACTURER: Final = 0x02
 """ISO/IEC 7816-6 manufacturer code. Not NXP's 0x04, which makes nfcpy probe for NXP products."""
@@ -43,7 +48,7 @@ _CHIP_BY_MEMORY_SIZE: Final = {
     NDEF_BYTES: Chip.NTAG424,
     **{(layout.last + 1) * PAGE_BYTES: chip for chip, layout in LAYOUTS.items()},
 }
-"""An NTAG 424 DNA image contains only the NDEF file, the only file that is writable without a key."""
+"""The memory of an NTAG 424 DNA is its NDEF file."""
 
 
 class BadImage(LocalError):
@@ -59,10 +64,20 @@ class CardImage:
     memory: bytes
     history: tuple[bytes, ...] = ()
     """Memory snapshots from before each completed write, oldest first."""
+    state: HiddenState = FACTORY_STATE
 
     @property
     def chip(self) -> Chip:
         return _CHIP_BY_MEMORY_SIZE[len(self.memory)]
+
+    @property
+    def is_keyed(self) -> bool:
+        return self.state.generation is not None
+
+    def with_state(self, state: HiddenState) -> CardImage:
+        """Return a copy with new keys, counters or settings. The history is dropped if the slots' layout changes."""
+        is_same_layout = self.is_keyed == (state.generation is not None)
+        return replace(self, state=state, history=self.history if is_same_layout else ())
 
     def programmed(self, offset: int, data: bytes) -> CardImage:
         """Return a copy with `data` written at byte `offset`."""
@@ -72,20 +87,26 @@ class CardImage:
 
     def remembering(self, earlier: bytes) -> CardImage:
         """Return a copy with the snapshot `earlier` appended to its bounded history."""
-        capacity = min(CARD_IMAGE_HISTORY_MAX, (CARD_IMAGE_BYTES_MAX - 64) // (len(earlier) + 3) - 1)
+        capacity = min(
+            CARD_IMAGE_HISTORY_MAX, (CARD_IMAGE_BYTES_MAX - _OTHER_FIELDS_BYTES_MAX) // (len(earlier) + 3) - 1
+        )
         return replace(self, history=(*self.history, earlier)[-capacity:])
 
     def rolled_back(self, seq: int) -> CardImage:
         """Return a copy restored to the latest snapshot with this sequence number, or raise :class:`BadImage`."""
         for memory in (self.memory, *reversed(self.history)):
-            if newest_seq(memory) == seq:
+            if newest_seq(memory, is_keyed=self.is_keyed) == seq:
                 return replace(self, memory=memory).remembering(self.memory)
-        known = sorted({newest_seq(memory) for memory in (*self.history, self.memory)})
+        known = sorted({newest_seq(memory, is_keyed=self.is_keyed) for memory in (*self.history, self.memory)})
         raise BadImage(f"this wristband never had seq {seq}; it can be rolled back to {', '.join(map(str, known))}")
 
 
-def sealed_slots(memory: bytes, card: bytes = NO_CARD, event: bytes = NO_EVENT) -> tuple[bytes, ...]:
-    """Return both slots. Packed records omit the wristband and event ids, so `card` and `event` supply them."""
+def sealed_slots(
+    memory: bytes, card: bytes = NO_CARD, event: bytes = NO_EVENT, *, is_keyed: bool = False
+) -> tuple[bytes, ...]:
+    """Return both slots. `card` and `event` supply the ids that NTAG21x and keyed chips omit."""
+    if is_keyed:
+        return keyed_slots(memory, card, event)
     layout = LAYOUTS.get(_CHIP_BY_MEMORY_SIZE[len(memory)])
     if layout is None:
         first = len(memory) - FILE_BYTES
@@ -93,10 +114,10 @@ def sealed_slots(memory: bytes, card: bytes = NO_CARD, event: bytes = NO_EVENT) 
     return tuple(expand(slot, card, event) for slot in slots_of(layout, memory))
 
 
-def slot_records(memory: bytes) -> tuple[WristbandRecord | None, ...]:
+def slot_records(memory: bytes, *, is_keyed: bool = False) -> tuple[WristbandRecord | None, ...]:
     """Decode each slot's record without verifying it. Unparsable slots give None."""
     records: list[WristbandRecord | None] = []
-    for slot in sealed_slots(memory):
+    for slot in sealed_slots(memory, is_keyed=is_keyed):
         try:
             records.append(decode_record(slot[:RECORD_BYTES]))
         except BadWristbandRecord:
@@ -104,9 +125,9 @@ def slot_records(memory: bytes) -> tuple[WristbandRecord | None, ...]:
     return tuple(records)
 
 
-def newest_seq(memory: bytes) -> int:
+def newest_seq(memory: bytes, *, is_keyed: bool = False) -> int:
     """The highest seq in either slot, 0 on a blank wristband."""
-    return max((record.seq for record in slot_records(memory) if record is not None), default=0)
+    return max((record.seq for record in slot_records(memory, is_keyed=is_keyed) if record is not None), default=0)
 
 
 def blank_image(serial: bytes | None = None, chip: Chip = Chip.ISO_DEP) -> CardImage:
@@ -134,7 +155,10 @@ def load_image(path: Path) -> CardImage:
     except PeerError as error:
         raise BadImage(f"{path} is not a wristband image: {error}") from error
     match fields:
-        case [version, bytes(uid), bytes(serial), bytes(memory), list(history)] if version == IMAGE_VERSION:
+        case [version, bytes(uid), bytes(serial), bytes(memory), list(history), *hidden] if (version, len(hidden)) in (
+            (IMAGE_VERSION, 0),
+            (HIDDEN_STATE_VERSION, 1),
+        ):
             earlier = [snapshot for snapshot in history if isinstance(snapshot, bytes) and len(snapshot) == len(memory)]
         case _:
             raise BadImage(f"{path} is not a wristband image in a supported format")
@@ -142,12 +166,18 @@ def load_image(path: Path) -> CardImage:
     serial_bytes = SERIAL_BYTES if chip is Chip.ISO_DEP else 0
     if chip is None or (len(uid), len(serial), len(earlier)) != (UID_BYTES, serial_bytes, len(history)):
         raise BadImage(f"{path} is not a wristband image: a field has the wrong size")
-    return CardImage(uid, serial, memory, tuple(earlier))
+    try:
+        state = HiddenState.from_fields(hidden[0]) if hidden else FACTORY_STATE
+    except ValueError as error:
+        raise BadImage(f"{path} is not a wristband image: {error}") from error
+    return CardImage(uid, serial, memory, tuple(earlier), state)
 
 
 def save_image(path: Path, image: CardImage) -> None:
     """Replace the file atomically, or raise :class:`BadImage`. No fsync: host power loss is not emulated."""
-    data = encode([IMAGE_VERSION, image.uid, image.serial, image.memory, list(image.history)])
+    fields: list[Value] = [image.uid, image.serial, image.memory, list(image.history)]
+    is_factory = image.state == FACTORY_STATE
+    data = encode([IMAGE_VERSION, *fields] if is_factory else [HIDDEN_STATE_VERSION, *fields, image.state.to_fields()])
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         temporary.write_bytes(data)

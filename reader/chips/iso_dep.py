@@ -7,10 +7,11 @@
 | READ BINARY | ``00 B0 <offset, 2> <length>`` | data, ``9000`` |
 | UPDATE BINARY | ``00 D6 <offset, 2> <length> <data>`` | ``9000`` once all blocks are programmed |
 
-The reader first selects the tapmesh application, which has a proprietary AID (``F0``, ISO 7816-5), returns an 8-byte
-serial number and exists only in the emulator. It falls back to the standard NFC Forum Type 4 application, where a
-factory-fresh NTAG 424 DNA has an unprotected 256-byte NDEF file. The slots occupy the last 212 bytes of that file,
-leaving room for a short URL, and the uid alone identifies the wristband.
+The slots are in one of two places. The tapmesh application has a proprietary AID (``F0``, ISO 7816-5), returns an
+8-byte serial number and exists only in the emulator. In the standard NFC Forum Type 4 application they occupy the last
+212 bytes of an unprotected 256-byte NDEF file, leaving room for a short URL, and the uid identifies the wristband.
+
+Antennas use the subclass in :mod:`.ntag424`, which checks access rights and adds keys.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Final
 
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.messages import _
-from reader.chips.profile import ChipIdentity, ChipRefused, SealKind, WristbandContext
+from reader.chips.profile import ChipIdentity, ChipObstacle, ChipRefused, SealKind, WristbandContext
 
 AID: Final = b"\xf0TAPMESH"
 SLOTS: Final = 2
@@ -48,6 +49,7 @@ class IsoDepChip:
         self._uid = uid
         self._transceive = transceive
         self._slots_offset = 0
+        self._obstacle: ChipObstacle | None = None
 
     @property
     def capacity(self) -> int:
@@ -57,16 +59,28 @@ class IsoDepChip:
     def seal_kind(self) -> SealKind:
         return SealKind.ED25519
 
+    @property
+    def obstacle(self) -> ChipObstacle | None:
+        return self._obstacle
+
     def select(self) -> ChipIdentity:
+        if (emulated := self._select_emulator_application()) is not None:
+            return emulated
+        self._command(SELECT_TYPE_4)
+        self._select_ndef_file()
+        return ChipIdentity(self._uid, b"")
+
+    def _select_emulator_application(self) -> ChipIdentity | None:
         response = self._transceive(SELECT_COMMAND)
         if response[-2:] != STATUS_OK:
-            self._command(SELECT_TYPE_4)
-            self._command(SELECT_NDEF)
-            self._slots_offset = NDEF_FIRST
-            return ChipIdentity(self._uid, b"")
+            return None
         if len(response) != SERIAL_BYTES + len(STATUS_OK):
             raise ChipRefused(_("this chip is not a valid wristband"))
         return ChipIdentity(self._uid, response[:SERIAL_BYTES])
+
+    def _select_ndef_file(self) -> None:
+        self._command(SELECT_NDEF)
+        self._slots_offset = NDEF_FIRST
 
     def enter(self, card: WristbandContext | None) -> None:
         """Do nothing: signed records are self-contained."""
@@ -84,7 +98,10 @@ class IsoDepChip:
         self._command(bytes([0x00, INS_UPDATE_BINARY]) + offset + bytes([len(data)]) + data)
 
     def _read(self, offset: int, length: int) -> bytes:
-        address = (self._slots_offset + offset).to_bytes(2, "big")
+        return self._read_file(self._slots_offset + offset, length)
+
+    def _read_file(self, offset: int, length: int) -> bytes:
+        address = offset.to_bytes(2, "big")
         data = self._command(bytes([0x00, INS_READ_BINARY]) + address + bytes([length]))
         if len(data) != length:
             raise ChipRefused(f"the wristband returned {len(data)} bytes instead of {length}")
@@ -101,11 +118,10 @@ class IsoDepChip:
 
 
 def tap_commands(*, is_type_4: bool) -> list[tuple[str, bytes]]:
-    """Return (stage, APDU) for each command of an approved tap. `is_type_4` selects the NDEF fallback."""
+    """Return (stage, APDU) for each command of an approved tap. `is_type_4` selects the NDEF file."""
     write = bytes([0x00, INS_UPDATE_BINARY, 0, 0, SIGNED_RECORD_BYTES]) + bytes(SIGNED_RECORD_BYTES)
     return [
-        ("read", SELECT_COMMAND),
-        *([("read", SELECT_TYPE_4), ("read", SELECT_NDEF)] if is_type_4 else []),
+        *(("read", select) for select in ((SELECT_TYPE_4, SELECT_NDEF) if is_type_4 else (SELECT_COMMAND,))),
         ("read", bytes([0x00, INS_READ_BINARY, 0, 0, FILE_BYTES])),
         ("write", write),
         ("read_back", bytes([0x00, INS_READ_BINARY, 0, 0, SIGNED_RECORD_BYTES])),

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from reader.chips.iso_dep import IsoDepChip
 from reader.chips.ntag21x import Ntag21xChip
+from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import Antenna, ChipProfile, DetectedChip, NoReaderDevice
 
 RANDOM_UID: Final = 0x08
@@ -51,7 +51,7 @@ class HardwareAntenna(Antenna, Protocol):
 def open_driver(link: ChipLink) -> ChipProfile:
     if link.is_type_2:
         return Ntag21xChip(link.uid, link.transceive, link.is_present)
-    return IsoDepChip(link.uid, link.transceive)
+    return Ntag424Chip(link.uid, link.transceive, is_emulated=link.is_emulated)
 
 
 def stable_uid(uid: bytes) -> bytes:

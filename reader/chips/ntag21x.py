@@ -7,7 +7,9 @@ The unit of writing is a 4-byte page. Page addresses follow the data sheet (NXP,
 | 00-03 | 00-03 | 00-03 | serial number, lock bits, capability container: never written, so phones see a valid tag |
 | 04-1B | 04-75 | 04-D5 | free for an NDEF message such as a URL: never written |
 | 1C-27 | 76-81 | D6-E1 | slot 0 and slot 1: one packed record each (mesh.entries.packed_record) |
-| 29 | 83 | E3 | CFG0, whose AUTH0 byte is the first write-protected page: set to slot 0 with the first record |
+| 28 | 82 | E2 | dynamic lock bits: never written; a chip whose slots they lock is declined |
+| 29 | 83 | E3 | CFG0, whose AUTH0 byte is the first write-protected page: set to slot 0 after the first record |
+| 2A | 84 | E4 | CFG1: its read protection (PROT) and attempt limit (AUTHLIM) are cleared before that |
 | 2B-2C | 85-86 | E5-E6 | password and password acknowledge (PACK): write-only |
 
 Phones write from page 04 and reach a slot only after 96 bytes, where the password stops them. Reads are unprotected.
@@ -25,7 +27,15 @@ from typing import Final
 
 from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
 from mesh.messages import _
-from reader.chips.profile import ChipIdentity, ChipLost, ChipRefused, SealKind, WristbandContext
+from reader.chips.profile import (
+    READ_LOCKED,
+    ChipIdentity,
+    ChipLost,
+    ChipObstacle,
+    ChipRefused,
+    SealKind,
+    WristbandContext,
+)
 
 PAGE_BYTES: Final = 4
 SLOT_BYTES: Final = PACKED_SLOT_BYTES
@@ -42,9 +52,17 @@ AUTH0: Final = 3
 """Index in CFG0 of the byte that gives the first protected page."""
 STRONG_MODULATION: Final = 0x04
 """Flag in byte 0 of CFG0. Set at the factory and needed by small antennas."""
+ACCESS_AT: Final = 1
 PASSWORD_AT: Final = 2
 ANSWER_AT: Final = 3
-"""Page offsets from CFG0 of the password and its acknowledge (PACK)."""
+"""Page offsets from CFG0 of CFG1, the password and its acknowledge (PACK)."""
+PROT: Final = 0x80
+CFGLCK: Final = 0x40
+AUTHLIM: Final = 0x07
+"""Fields in byte 0 of CFG1: the password also protects reads; CFG0 and CFG1 are locked for good; the attempt limit."""
+FIRST_DYNAMIC_PAGE: Final = 0x10
+FACTORY_CONFIG: Final = bytes([STRONG_MODULATION, 0, 0, 0xFF])
+FACTORY_PASSWORD: Final = b"\xff" * PAGE_BYTES
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +72,7 @@ class NtagLayout:
     name: str
     config: int
     """CFG0. The dynamic lock bits are one page below."""
+    pages_per_lock_bit: int = 16
 
     @property
     def first(self) -> int:
@@ -65,8 +84,15 @@ class NtagLayout:
         """The last page of the chip."""
         return self.config + ANSWER_AT
 
+    def is_locked(self, page: int, dynamic_lock: bytes) -> bool:
+        """Return True if the page of dynamic lock bits makes `page` read-only."""
+        if not FIRST_DYNAMIC_PAGE <= page < self.config - 1:
+            return False
+        bit = (page - FIRST_DYNAMIC_PAGE) // self.pages_per_lock_bit
+        return bool(int.from_bytes(dynamic_lock[:2], "little") >> bit & 1)
 
-NTAG213: Final = NtagLayout("NTAG213", 0x29)
+
+NTAG213: Final = NtagLayout("NTAG213", 0x29, pages_per_lock_bit=2)
 NTAG215: Final = NtagLayout("NTAG215", 0x83)
 NTAG216: Final = NtagLayout("NTAG216", 0xE3)
 VERSIONS: Final = {
@@ -99,7 +125,8 @@ class Ntag21xChip:
         self._event = b""
         self._password = b""
         self._password_ack = b""
-        self._config = b""
+        self._dynamic_lock = self._config = self._access = bytes(PAGE_BYTES)
+        self._slots = (bytes(SLOT_BYTES), bytes(SLOT_BYTES))
         self._is_authenticated = False
 
     @property
@@ -109,6 +136,18 @@ class Ntag21xChip:
     @property
     def seal_kind(self) -> SealKind:
         return SealKind.MAC
+
+    @property
+    def obstacle(self) -> ChipObstacle | None:
+        pages = range(self._layout.first, self._layout.first + SLOTS * SLOT_PAGES)
+        is_configured = self._config == self._protected_config and not self._access[0] & (PROT | AUTHLIM)
+        if self._access[0] & CFGLCK and not is_configured:
+            return ChipObstacle.LOCKED
+        return ChipObstacle.LOCKED if any(self._layout.is_locked(page, self._dynamic_lock) for page in pages) else None
+
+    @property
+    def _protected_config(self) -> bytes:
+        return bytes([STRONG_MODULATION, 0, 0, self._layout.first])
 
     def select(self) -> ChipIdentity:
         """Identify the chip model, or raise :class:`ChipRefused` if it is unsupported."""
@@ -145,52 +184,91 @@ class Ntag21xChip:
         self._password, self._password_ack = derive_chip_password(card.mac_key, card.card)
 
     def read_slots(self) -> tuple[bytes, bytes]:
-        """Read both slots and CFG0 in one command, then authenticate if the chip is password-protected."""
-        data = self._read(self._layout.first, self._layout.config)
-        self._config = data[-PAGE_BYTES:]
-        if self._config[AUTH0] <= self._layout.last:
-            self._authenticate()
-        return self._expand(data[:SLOT_BYTES]), self._expand(data[SLOT_BYTES : 2 * SLOT_BYTES])
+        """Read both slots and the configuration in one command, and authenticate if the chip has a password."""
+        if not self._load():
+            # Read protection may be on with our own password. A NAK silences the chip until it is polled again.
+            if not self._is_there():
+                raise ChipLost(_("the wristband was removed too early"))
+            if not (self._try_password() and self._load()):
+                raise ChipRefused(READ_LOCKED)
+        if self._config[AUTH0] <= self._layout.last and not (self._is_authenticated or self._try_password()):
+            raise ChipRefused(_("this wristband is from another event, or is a copy: its password does not match"))
+        return self._expand(self._slots[0]), self._expand(self._slots[1])
 
     def read_slot(self, index: int) -> bytes:
         first = self._layout.first + index * SLOT_PAGES
-        return self._expand(self._read(first, first + SLOT_PAGES - 1))
+        slot = self._read(first, first + SLOT_PAGES - 1)
+        if slot is None:
+            raise ChipRefused(READ_LOCKED)
+        return self._expand(slot)
 
     def write_slot(self, index: int, data: bytes) -> None:
+        """Write a slot and protect it.
+
+        Protection is enabled last. A tear therefore cannot lock the chip with an unknown password, and it does not
+        matter whether the chip applies a new configuration at once or at its next activation.
+        """
         assert index in {0, 1}
-        self._protect()
-        slot, first = pack(data), self._layout.first + index * SLOT_PAGES
-        for number in range(SLOT_PAGES):
-            self._write(first + number, slot[number * PAGE_BYTES :][:PAGE_BYTES])
+        layout = self._layout
+        if self._access[0] & (PROT | AUTHLIM):
+            self._access = bytes([self._access[0] & ~(PROT | AUTHLIM)]) + self._access[1:]
+            self._write(layout.config + ACCESS_AT, self._access)
+        # Compare the whole page: a torn write can leave any bits set, such as a counter mirror over the records.
+        is_protected = self._config == self._protected_config
+        if not is_protected and not self._is_authenticated:
+            self._write(layout.config + PASSWORD_AT, self._password)
+            self._write(layout.config + ANSWER_AT, self._password_ack + bytes(2))
+        self._write_pages(index, pack(data))
+        if not is_protected:
+            self._write(layout.config, self._protected_config)
+            self._config = self._protected_config
+
+    def reset(self) -> None:
+        """Erase both slots, whatever the balance, and remove the password. Call :meth:`read_slots` first."""
+        for index in range(SLOTS):
+            self._write_pages(index, bytes(SLOT_BYTES))
+        self._write(self._layout.config, FACTORY_CONFIG)
+        self._write(self._layout.config + PASSWORD_AT, FACTORY_PASSWORD)
+        self._write(self._layout.config + ANSWER_AT, bytes(PAGE_BYTES))
+
+    def is_factory_fresh(self) -> bool:
+        """Return True if the chip has blank slots and no password or lock. Call :meth:`select` first."""
+        if not self._load():
+            return False
+        return self._config[AUTH0] > self._layout.last and self.obstacle is None and not any(b"".join(self._slots))
 
     def _expand(self, slot: bytes) -> bytes:
         assert self._card, "enter() must be called first"
         return expand(slot, self._card, self._event)
 
-    def _protect(self) -> None:
-        """Write the password before enabling it, so that a torn write cannot lock the chip with an unknown password."""
-        # Compare the whole page: a torn write can leave any bits set, such as a counter mirror over the records.
-        protected = bytes([STRONG_MODULATION, 0, 0, self._layout.first])
-        if self._config == protected:
-            return
-        if not self._is_authenticated:
-            self._write(self._layout.config + PASSWORD_AT, self._password)
-            self._write(self._layout.config + ANSWER_AT, self._password_ack + bytes(2))
-        self._write(self._layout.config, protected)
-        self._config = protected
-        if not self._is_authenticated:
-            self._authenticate()
+    def _load(self) -> bool:
+        """Read from slot 0 through CFG1. Return False if the chip refuses."""
+        data = self._read(self._layout.first, self._layout.config + ACCESS_AT)
+        if data is None:
+            return False
+        self._slots = data[:SLOT_BYTES], data[SLOT_BYTES : SLOTS * SLOT_BYTES]
+        self._dynamic_lock, self._config, self._access = (
+            data[start : start + PAGE_BYTES] for start in range(SLOTS * SLOT_BYTES, len(data), PAGE_BYTES)
+        )
+        return True
 
-    def _authenticate(self) -> None:
-        if self._transceive(bytes([PWD_AUTH]) + self._password) != self._password_ack:
-            raise ChipRefused(_("this wristband is from another event, or is a copy: its password does not match"))
-        self._is_authenticated = True
+    def _try_password(self) -> bool:
+        self._is_authenticated = self._transceive(bytes([PWD_AUTH]) + self._password) == self._password_ack
+        return self._is_authenticated
 
-    def _read(self, first: int, last: int) -> bytes:
+    def _read(self, first: int, last: int) -> bytes | None:
+        """Return the pages, or None for a NAK."""
         data = self._transceive(bytes([FAST_READ, first, last]))
+        if len(data) == len(ACK):
+            return None
         if len(data) != PAGE_BYTES * (last - first + 1):
             raise ChipRefused(f"the wristband returned {len(data)} bytes instead of {last - first + 1} pages")
         return data
+
+    def _write_pages(self, index: int, slot: bytes) -> None:
+        first = self._layout.first + index * SLOT_PAGES
+        for number in range(SLOT_PAGES):
+            self._write(first + number, slot[number * PAGE_BYTES :][:PAGE_BYTES])
 
     def _write(self, page: int, data: bytes) -> None:
         if self._transceive(bytes([WRITE, page]) + data) != ACK:
@@ -200,14 +278,11 @@ class Ntag21xChip:
 def tap_commands(layout: NtagLayout, *, is_first: bool) -> list[tuple[str, bytes]]:
     """Return (stage, bytes) for each command of an approved tap. The first tap (`is_first`) also sets the password."""
     page, password = bytes(PAGE_BYTES), bytes([PWD_AUTH]) + bytes(PAGE_BYTES)
-    read = [bytes([GET_VERSION]), bytes([FAST_READ, layout.first, layout.config])]
+    read = [bytes([GET_VERSION]), bytes([FAST_READ, layout.first, layout.config + ACCESS_AT])]
     write = [bytes([WRITE, layout.first + number]) + page for number in range(SLOT_PAGES)]
     if is_first:
-        write = [
-            *(bytes([WRITE, layout.config + offset]) + page for offset in (PASSWORD_AT, ANSWER_AT, 0)),
-            password,
-            *write,
-        ]
+        before = [bytes([WRITE, layout.config + offset]) + page for offset in (PASSWORD_AT, ANSWER_AT)]
+        write = [*before, *write, bytes([WRITE, layout.config]) + page]
     else:
         read.append(password)
     read_back = bytes([FAST_READ, layout.first, layout.first + SLOT_PAGES - 1])

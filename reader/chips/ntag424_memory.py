@@ -1,6 +1,6 @@
-"""Model of a factory-fresh NTAG 424 DNA's files and commands, for the emulator. No I/O.
+"""Model of an NTAG 424 DNA's files and ISO commands, for the emulator. No I/O.
 
-Based on the data sheet (NXP, NT4H2421Gx, rev. 3.0, 10.9):
+Based on the data sheet (NXP, NT4H2421Gx, rev. 3.0, 10.9). The access rights at delivery are:
 
 | file | | bytes | may be read | may be written |
 |---|---|---|---|---|
@@ -8,16 +8,22 @@ Based on the data sheet (NXP, NT4H2421Gx, rev. 3.0, 10.9):
 | E104 | NDEF | 256 | by anybody | by anybody |
 | E105 | proprietary | 128 | with a key | with a key |
 
-Not modelled: keys and authenticated access, native commands (class 90), mirrored data, short file identifiers.
+Native commands (class 90) are in :mod:`.ntag424_native`. Not modelled: mirrored data, short file identifiers.
 """
 
 from __future__ import annotations
 
+import secrets
+from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from reader.chips.hidden_state import FACTORY_CAPABILITIES, FACTORY_STATE, HiddenState
+from reader.chips.ntag424_layout import FREE, NATIVE_CLASS, NDEF_FILE
+from reader.chips.ntag424_native import NativeCommands
+
 NDEF_BYTES: Final = 256
-CAPABILITIES: Final = bytes.fromhex("001720010000ff0406e104010000000506e10500808283").ljust(32, b"\x00")
+CAPABILITIES: Final = FACTORY_CAPABILITIES
 CARD_NAME: Final = bytes.fromhex("d2760000850100")
 APPLICATION_NAME: Final = bytes.fromhex("d2760000850101")
 CARD_FILE: Final = bytes.fromhex("3f00")
@@ -45,6 +51,11 @@ class File(Enum):
     NDEF = bytes.fromhex("e104")
     PROPRIETARY = bytes.fromhex("e105")
 
+    @property
+    def number(self) -> int:
+        """The file number in native commands."""
+        return list(File).index(self) + 1
+
 
 class Level(Enum):
     """The selected directory: the card's master file or the NDEF application."""
@@ -64,19 +75,36 @@ class Ntag424Response(NamedTuple):
 class Ntag424:
     """Chip state during one activation, starting with no application or file selected."""
 
-    def __init__(self) -> None:
+    def __init__(
+        self,
+        uid: bytes = bytes(7),
+        state: HiddenState = FACTORY_STATE,
+        random_bytes: Callable[[int], bytes] = secrets.token_bytes,
+    ) -> None:
         self._level = Level.CARD
         self._file: File | None = None
+        self._native = NativeCommands(uid, state, random_bytes)
+
+    @property
+    def state(self) -> HiddenState:
+        return self._native.state
 
     def answer(self, command: bytes, ndef: bytes) -> Ntag424Response:
         """Return the response to one APDU without modifying `ndef`. Never raises."""
         match [*command]:
             case [] | [_] | [_, _] | [_, _, _]:
                 return Ntag424Response(WRONG_LENGTH)
+            case [class_byte, *_] if class_byte == NATIVE_CLASS:
+                return Ntag424Response(
+                    *self._native.answer(command, ndef, is_selected=self._level is Level.APPLICATION)
+                )
             case [class_byte, *_] if class_byte != 0:
                 return Ntag424Response(WRONG_CLASS)
             case [_, code, mode, option, *body] if code == SELECT:
                 return Ntag424Response(self._select(mode, option, bytes(body)))
+            case [_, code, *_] if code in {READ, UPDATE} and self._native.is_authenticated:
+                self._native.end_session()
+                return Ntag424Response(FORBIDDEN)
             case [_, code, high, low, *body] if code == READ:
                 return Ntag424Response(self._read(high << 8 | low, body, ndef))
             case [_, code, high, low, *body] if code == UPDATE:
@@ -85,6 +113,7 @@ class Ntag424:
                 return Ntag424Response(NO_SUCH_COMMAND)
 
     def _select(self, mode: int, option: int, body: bytes) -> bytes:
+        self._native.end_session()
         size = body[0] if body else 0
         name = body[1 : 1 + size]
         if len(name) != size or len(body) > size + 2:
@@ -115,9 +144,9 @@ class Ntag424:
             return WRONG_LENGTH
         if self._file is None:
             return NOT_NOW
-        if self._file is File.PROPRIETARY:
+        if FREE not in self.state.settings_of(self._file.number).readers:
             return FORBIDDEN
-        data = ndef if self._file is File.NDEF else CAPABILITIES
+        data = self.state.contents_of(self._file.number, ndef)
         if offset >= len(data):
             return WRONG_PARAMETER
         return data[offset : offset + (body[0] or 256)] + OK
@@ -127,10 +156,15 @@ class Ntag424:
             return Ntag424Response(WRONG_LENGTH)
         if self._file is None:
             return Ntag424Response(NOT_NOW)
-        if self._file is not File.NDEF:
+        number = self._file.number
+        if FREE not in self.state.settings_of(number).writers:
             return Ntag424Response(FORBIDDEN)
-        if offset >= NDEF_BYTES:
+        size = len(self.state.contents_of(number, bytes(NDEF_BYTES)))
+        if offset >= size:
             return Ntag424Response(WRONG_PARAMETER)
-        if offset + body[0] > NDEF_BYTES:
+        if offset + body[0] > size:
             return Ntag424Response(NOT_NOW)
-        return Ntag424Response(OK, offset, body[1:])
+        if number == NDEF_FILE:
+            return Ntag424Response(OK, offset, body[1:])
+        self._native.state = self.state.with_data(number, offset, body[1:])
+        return Ntag424Response(OK)

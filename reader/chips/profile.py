@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from enum import Enum
-from typing import Any, Protocol
+from enum import Enum, auto
+from typing import Any, Final, Protocol
 
+from mesh.core.chip_keys import ChipKeys
 from mesh.errors import LocalError, PeerError
 from mesh.messages import _
+
+KEYED_SERIAL: Final = b"keyed"
+"""The `serial` of a keyed wristband. No chip can choose it, because the emulator's serial numbers have 8 bytes."""
+READ_LOCKED: Final = _("use another wristband: this one is locked and cannot be read")
 
 
 class NoReaderDevice(LocalError):
@@ -20,6 +25,21 @@ class ChipLost(PeerError):
 
 class ChipRefused(PeerError):
     """The chip responded, but it is unsupported, locked or faulty."""
+
+
+class ChipObstacle(Enum):
+    """Reasons why a chip that can be read must not be written."""
+
+    LOCKED = auto()
+    """Lock bits or access rights forbid the write, or the chip has just refused one."""
+    LONG_URL = auto()
+    """The chip has no record, and the first would overwrite the end of its NDEF message."""
+    COPIED = auto()
+    """An unkeyed chip has the contents of a keyed wristband."""
+    UNKEYED = auto()
+    """The venue accepts keyed wristbands only."""
+    NOT_PERSONALISED = auto()
+    """A blank chip needs the event's keys first, and has not been given them."""
 
 
 class SealKind(Enum):
@@ -38,7 +58,7 @@ class ChipIdentity:
     uid: bytes
     """Anticollision identifier of 4, 7 or 10 bytes; empty if the chip randomises it."""
     serial: bytes
-    """The applet's serial number; empty if the chip has no applet."""
+    """The emulator application's serial number, :data:`KEYED_SERIAL` for a keyed wristband, otherwise empty."""
 
     def __post_init__(self) -> None:
         if not self.uid and not self.serial:
@@ -54,6 +74,7 @@ class WristbandContext:
     event: bytes
     mac_key: bytes | None
     """The event's MAC key, or None if the event does not accept NTAG21x chips."""
+    chip_keys: ChipKeys | None = None
 
 
 class ChipProfile(Protocol):
@@ -65,6 +86,10 @@ class ChipProfile(Protocol):
 
     @property
     def seal_kind(self) -> SealKind: ...
+
+    @property
+    def obstacle(self) -> ChipObstacle | None:
+        """The reason why this chip must not be written, if :meth:`read_slots` found one."""
 
     def select(self) -> ChipIdentity:
         """Make the slots accessible and identify the chip. Must be called first."""

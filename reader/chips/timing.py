@@ -8,9 +8,13 @@ rev. 3.2, section 10): GET_VERSION 283 and 868, READ 368 and 1548, WRITE 708 and
 sheet gives 274, which corresponds to three bytes; the response has four, so the model uses 359.
 
 Programming a Type 2 page takes 4110 us (NXP, NTAG203, rev. 3.0, figure 17; the newer data sheet says only "at most
-10 ms"). Two ISO-DEP figures are *assumptions*, because the NTAG 424 DNA data sheet (NXP, NT4H2421Gx, rev. 3.0) omits
-them: 2500 us to program 16 bytes (products range from 1000 to 4000) and 500 us of processing per command. That chip's
-frames are limited to 128 bytes, so its longer responses take two.
+10 ms"). The emulator-only ISO-DEP chip *assumes* 2500 us to program 16 bytes and 500 us of processing per command.
+
+The NTAG 424 DNA data sheet (NXP, NT4H2421Gx, rev. 3.0) gives no processing times. They are taken from a timestamped
+capture of a real chip on an ACR1252U (github.com/Amperstrand/ntag424-applet, test/vectors/key-battery.wire.jsonl): the
+time from one command to the next, less the 2 ms that the fastest command took. Air time at 106 kbit/s is added in
+full. The capture has no MAC-mode reads, so ReadData is given the whole time of a plain read, in proportion to its
+length. That chip's frames are limited to 128 bytes, so its longer responses take two.
 """
 
 from __future__ import annotations
@@ -22,6 +26,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from reader.chips import iso_dep, ntag21x
 from reader.chips.ntag21x import PAGE_BYTES
+from reader.chips.ntag424_layout import KEYED_FIRST, KEYED_SLOT_BYTES, NATIVE_CLASS, NDEF_FILE, Native, data_header
 
 CARRIER_HZ: Final = 13.56e6
 BIT_US: Final = 128 / CARRIER_HZ * 1e6
@@ -39,6 +44,21 @@ ISO_DEP_BLOCK_US: Final = 2500.0
 ISO_DEP_COMMAND_US: Final = 500.0
 FRAME_HEAD_BYTES: Final = 3
 """Block number and CRC."""
+
+NTAG424_BLOCK_US: Final = 1000.0
+NTAG424_COMMAND_US: Final = 1000.0
+NTAG424_READ_BYTE_US: Final = 11_000 / 256
+_MAC_BYTES: Final = 8
+_NATIVE_COMMANDS: Final[dict[int, tuple[int, float]]] = {
+    Native.AUTHENTICATE: (16, 3000),
+    Native.CONTINUE: (32, 4000),
+    Native.CHANGE_FILE_SETTINGS: (_MAC_BYTES, 8000),
+    Native.CHANGE_KEY: (_MAC_BYTES, 11_000),
+    Native.GET_FILE_SETTINGS: (7, 2000),
+    Native.GET_KEY_VERSION: (1, NTAG424_COMMAND_US),
+    Native.WRITE_DATA: (_MAC_BYTES, NTAG424_COMMAND_US),
+}
+"""The response bytes and the chip's microseconds of each command, without those that depend on the data's length."""
 
 
 class ExchangeTime(NamedTuple):
@@ -62,7 +82,7 @@ class Chip(Enum):
     ISO_DEP = "iso-dep"
     """A generic ISO-DEP chip with the tapmesh application."""
     NTAG424 = "ntag424"
-    """NTAG 424 DNA, as delivered."""
+    """NTAG 424 DNA, keyed or not."""
     NTAG213 = "ntag213"
     NTAG215 = "ntag215"
     NTAG216 = "ntag216"
@@ -82,7 +102,12 @@ def block_bytes(chip: Chip) -> int:
 
 def block_us(chip: Chip) -> float:
     """Return the microseconds needed to program one block."""
-    return ISO_DEP_BLOCK_US if chip in FRAME_BYTES else PAGE_US
+    return {Chip.ISO_DEP: ISO_DEP_BLOCK_US, Chip.NTAG424: NTAG424_BLOCK_US}.get(chip, PAGE_US)
+
+
+def is_atomic_write(chip: Chip, sent: bytes) -> bool:
+    """Return True if a tear leaves all of this write or none: NTAG 424 DNA guarantees that for a single frame."""
+    return chip is Chip.NTAG424 and len(sent) <= FRAME_BYTES[chip] - FRAME_HEAD_BYTES
 
 
 def reader_frame_us(count: int) -> float:
@@ -137,22 +162,33 @@ def _type_2_time(sent: bytes) -> ExchangeTime:
     return ExchangeTime(_exchange_us(request_us, chip_frame_us(response_bytes + CRC_BYTES)), 0.0)
 
 
-def _iso_dep_time(chip: Chip, sent: bytes) -> ExchangeTime:
-    programmed = 0
+def _iso_dep_work(chip: Chip, sent: bytes) -> tuple[int, int, float]:
+    """Return the bytes of a command's response, the bytes that it programs, and its processing time."""
+    processing_us = NTAG424_COMMAND_US if chip is Chip.NTAG424 else ISO_DEP_COMMAND_US
+    if sent[0] == NATIVE_CLASS:
+        length = int.from_bytes(sent[9:12], "little")
+        if sent[1] == Native.READ_DATA:
+            return length + _MAC_BYTES, 0, processing_us + length * NTAG424_READ_BYTE_US
+        response_bytes, processing_us = _NATIVE_COMMANDS.get(sent[1], (0, processing_us))
+        return response_bytes, length if sent[1] == Native.WRITE_DATA else 0, processing_us
     match sent[1]:
-        case iso_dep.INS_SELECT:
-            response_bytes = iso_dep.SERIAL_BYTES if chip is Chip.ISO_DEP else 0
+        case iso_dep.INS_SELECT if chip is Chip.ISO_DEP:
+            return iso_dep.SERIAL_BYTES, 0, processing_us
         case iso_dep.INS_READ_BINARY:
-            response_bytes = sent[4]
+            return sent[4], 0, processing_us
         case iso_dep.INS_UPDATE_BINARY:
-            response_bytes, programmed = 0, sent[4]
+            return 0, sent[4], processing_us
         case _:
-            response_bytes = 0
+            return 0, 0, processing_us
+
+
+def _iso_dep_time(chip: Chip, sent: bytes) -> ExchangeTime:
+    response_bytes, programmed, processing_us = _iso_dep_work(chip, sent)
     payload = FRAME_BYTES[chip] - FRAME_HEAD_BYTES
     air_us = _chained_us(len(sent), payload, reader_frame_us) + _chained_us(response_bytes + 2, payload, chip_frame_us)
     blocks = math.ceil(programmed / ISO_DEP_BLOCK_BYTES)
     delays_us = DELAY_TO_READER_US + DELAY_TO_CHIP_US
-    return ExchangeTime(air_us + delays_us + ISO_DEP_COMMAND_US, blocks * ISO_DEP_BLOCK_US)
+    return ExchangeTime(air_us + delays_us + processing_us, blocks * block_us(chip))
 
 
 def _chained_us(count: int, payload: int, frame_us: _FrameTime) -> float:
@@ -162,16 +198,48 @@ def _chained_us(count: int, payload: int, frame_us: _FrameTime) -> float:
     return full * acknowledged_us + frame_us(last + 1 + FRAME_HEAD_BYTES)
 
 
-def tap_commands(chip: Chip, *, is_first: bool = False) -> list[tuple[str, bytes]]:
-    """Return the stage and bytes of each command in an approved tap; `is_first` is a blank wristband's first tap."""
-    if chip in FRAME_BYTES:
-        return iso_dep.tap_commands(is_type_4=chip is Chip.NTAG424)
-    return ntag21x.tap_commands(LAYOUTS[chip], is_first=is_first)
+def tap_commands(
+    chip: Chip, *, is_first: bool = False, is_keyed: bool = False, rotates: bool = False
+) -> list[tuple[str, bytes]]:
+    """Return the stage and bytes of each command in an approved tap. Only the commands' lengths are meaningful.
+
+    `is_first` is a blank wristband's first tap. `is_keyed` applies to NTAG 424 DNA, and `rotates` to a keyed one.
+    """
+    if chip in LAYOUTS:
+        return ntag21x.tap_commands(LAYOUTS[chip], is_first=is_first)
+    plain = iso_dep.tap_commands(is_type_4=chip is Chip.NTAG424)
+    if chip is Chip.ISO_DEP:
+        return plain
+    plain.insert(1, ("read", Native.GET_FILE_SETTINGS.apdu(bytes([NDEF_FILE]))))
+    if is_first:
+        plain.insert(-2, ("read", bytes([0x00, iso_dep.INS_READ_BINARY, 0, 0, 2])))
+    return _keyed_commands(plain, is_first=is_first, rotates=rotates) if is_keyed else plain
 
 
-def whole_tap(chip: Chip, *, is_first: bool = False) -> dict[str, ExchangeTime]:
-    """Return the chip's time per stage of an approved tap; `is_first` is a blank wristband's first tap."""
+def _keyed_commands(plain: list[tuple[str, bytes]], *, is_first: bool, rotates: bool) -> list[tuple[str, bytes]]:
+    mac, slot = bytes(_MAC_BYTES), data_header(KEYED_FIRST, KEYED_SLOT_BYTES)
+    authenticate = [Native.AUTHENTICATE.apdu(bytes(2)), Native.CONTINUE.apdu(bytes(32))]
+    change_key = Native.CHANGE_KEY.apdu(bytes(1 + 32) + mac)
+    switch_key = [Native.CHANGE_FILE_SETTINGS.apdu(bytes(1 + 16) + mac), *authenticate]
+    if is_first:
+        opening, versions = plain[:-2], 5 * [Native.GET_KEY_VERSION.apdu(bytes(1))]
+        read = [*versions, *authenticate, change_key, *authenticate, *4 * [change_key], *switch_key]
+    else:
+        opening, read_both = plain[:2], Native.READ_DATA.apdu(data_header(KEYED_FIRST, 2 * KEYED_SLOT_BYTES) + mac)
+        read = [*authenticate, *(switch_key if rotates else []), read_both]
+    return [
+        *opening,
+        *(("read", sent) for sent in read),
+        ("write", Native.WRITE_DATA.apdu(slot + bytes(KEYED_SLOT_BYTES) + mac)),
+        ("read_back", Native.READ_DATA.apdu(slot + mac)),
+    ]
+
+
+def whole_tap(
+    chip: Chip, *, is_first: bool = False, is_keyed: bool = False, rotates: bool = False
+) -> dict[str, ExchangeTime]:
+    """Return the chip's time per stage of an approved tap. The options are those of :func:`tap_commands`."""
     stages = {"sense": activation(chip)}
-    for stage, sent in tap_commands(chip, is_first=is_first):
+    for stage, sent in tap_commands(chip, is_first=is_first, is_keyed=is_keyed, rotates=rotates):
         stages[stage] = stages.get(stage, NOTHING).plus(command(chip, sent))
     return stages

@@ -22,20 +22,13 @@ from mesh.messages import message_of
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock
-from reader.card import BLANK_SLOT, card_id
-from reader.chips.profile import (
-    Antenna,
-    ChipIdentity,
-    ChipLost,
-    ChipProfile,
-    ChipRefused,
-    NoReaderDevice,
-    WristbandContext,
-)
+from reader.card import BLANK_SLOT
+from reader.chips.profile import Antenna, ChipLost, ChipObstacle, ChipProfile, ChipRefused, NoReaderDevice
 from reader.orders.intent import Basket, new_basket, next_basket
 from reader.orders.order_id import nonce_with_id
 from reader.payments.handler import Pay
 from reader.program.antenna_monitor import AntennaMonitor
+from reader.program.wristband_access import open_wristband
 from reader.register.recovery import RegisterRecovery
 from reader.tap import events
 from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
@@ -109,6 +102,9 @@ class TapLoop:
         """The wristband to ignore while it stays on the reader. Cleared when there is new work for it."""
         self._misses = 0
         self._chip_lost = False
+        self._refused_uid: bytes | None = None
+        """The wristband that just refused a write. It is read once more, to find out whether it was charged."""
+        self._is_after_refusal = False
         self._paid_uid: bytes | None = None
         """The wristband that just paid. It must leave before paying again: the next order may be another guest's."""
         self._prompt_due = False
@@ -275,18 +271,19 @@ class TapLoop:
             self._paid_uid = None
         try:
             chip = self._radio.activate(found)
-            identity = chip.select()
-            chip.enter(None if terms is None else wristband_context(terms, identity))
-            slots = chip.read_slots()
+            contents = open_wristband(chip, terms, self._checkout, self._venue)
         except ChipLost:
             self._handled_uid = None
             raise
+        self._is_after_refusal, self._refused_uid = found.uid == self._refused_uid, None
+        if self._is_after_refusal:
+            contents = replace(contents, obstacle=ChipObstacle.LOCKED)
         TAP_DELAYS.set(self.recorder.begin(found.began_us))
         self.recorder.mark(Measure.SENSE, sensed_us)
         self.recorder.mark(Measure.READ)
         self.recorder.add_radio_time(self._now_us() - found.began_us)
         with timed_lock(self._venue.locked(), "views_us"):
-            read = self._checkout.read(slots, identity.uid, identity.serial, found.began_us)
+            read = contents.to_event(self._checkout, found.began_us)
             self.recorder.mark(Measure.VERIFY)
             self._checkout.handle(read)
         self.recorder.mark(Measure.RISK)
@@ -373,7 +370,10 @@ class TapLoop:
                     read_back = chip.read_slot(slot)
                     self.recorder.mark(Measure.READ_BACK)
                     return events.SlotRead(read_back)
-        except (ChipLost, ChipRefused, NoReaderDevice):  # The next poll reports a lost antenna.
+        except ChipRefused:
+            self._refused_uid, self._chip_lost = self._handled_uid, not self._is_after_refusal
+            return events.WristbandLost()
+        except (ChipLost, NoReaderDevice):  # The next poll reports a lost antenna.
             self._chip_lost = True
             return events.WristbandLost()
         finally:
@@ -400,7 +400,3 @@ class TapLoop:
         self.recorder.mark_shown()
         if isinstance(screen, events.Green):
             self._paid_uid = self._handled_uid
-
-
-def wristband_context(terms: VenueTerms, chip: ChipIdentity) -> WristbandContext:
-    return WristbandContext(card_id(terms.card_id_key, chip.uid, chip.serial), terms.event, terms.card_mac_key)

@@ -18,7 +18,15 @@ from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from reader.card import BLANK_SLOT, FIRST_SEQ, card_id, seal
-from reader.chips.profile import Antenna, ChipIdentity, ChipProfile, DetectedChip, SealKind, WristbandContext
+from reader.chips.profile import (
+    KEYED_SERIAL,
+    Antenna,
+    ChipIdentity,
+    ChipProfile,
+    DetectedChip,
+    SealKind,
+    WristbandContext,
+)
 from reader.orders.intent import NO_SALES, OpenIntent
 from reader.program.tap_loop import TapLoop
 from reader.tap.commands import Command, NewOrder
@@ -124,20 +132,21 @@ async def _dry_taps(
 
 
 class _MemoryChip:
-    """An in-memory `ChipProfile` with a balance signed by this device."""
+    """An in-memory `ChipProfile` with a balance signed by this device. It is keyed, which every venue accepts."""
 
     capacity = SIGNED_RECORD_BYTES
     seal_kind = SealKind.ED25519
+    obstacle = None
 
     def __init__(self, serial: bytes, terms: VenueTerms, identity: ReaderIdentity, presented_us: int) -> None:
         self.serial, self.presented_us = serial, presented_us
-        card, reader = card_id(terms.card_id_key, serial, serial), key_id(identity.signer.public_key)
+        card, reader = card_id(terms.card_id_key, serial, KEYED_SERIAL), key_id(identity.signer.public_key)
         period = terms.limits.period
         record = WristbandRecord(card, terms.event, FIRST_SEQ, BALANCE_MINOR, 0, FIRST_SEQ, period, reader, NO_PARENT)
         self._slots = [seal(record, identity.signer), BLANK_SLOT]
 
     def select(self) -> ChipIdentity:
-        return ChipIdentity(self.serial, self.serial)
+        return ChipIdentity(self.serial, KEYED_SERIAL)
 
     def enter(self, card: WristbandContext | None) -> None:
         pass

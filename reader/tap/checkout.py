@@ -50,7 +50,7 @@ from reader.tap.recovery import ReturnedEntries, apply_returned_entries, ask_abo
 from reader.tap.state import order_notice
 from reader.tap.torn_credits import find_credit_of_replaced
 from reader.tap.venue_views import inspect_wristband
-from reader.wristbands.authorisation import AuthorisingDevice
+from reader.wristbands.authorisation import AuthorisingDevice, PresentedWristband
 from reader.wristbands.offline_limits import OnlineCheckState
 
 
@@ -225,6 +225,20 @@ class Checkout:
             old = decode_record(phase.basket.about)
             presented = replace(presented, replaced=self._venue.settlement_status(old.card, old))
         return events.WristbandRead(presented, began_us)
+
+    def would_write(self, read: events.WristbandRead) -> bool:
+        """Return True if handling this event now would write to the wristband. Nothing is changed."""
+        state, context = self.machine, self.context()
+        if is_confirmed_by_tap(state, context.now_us):
+            state, _effects = handle(state, events.CardCharged(), context)
+        return any(
+            isinstance(effect, events.StoreIntent | events.WriteSlot) for effect in handle(state, read, context)[1]
+        )
+
+    def has_history(self, presented: PresentedWristband) -> bool:
+        """Return True if a wristband without a record has an unfinished tap here, or taps in the logs."""
+        is_unfinished = any(opened.intent.card == presented.card for opened in self.machine.open_intents)
+        return is_unfinished or bool(self._venue.account_of(presented).lines)
 
     def tick(self) -> None:
         """Poll the online check, the timeout, torn credits and card refunds. Call it while nothing is pending."""

@@ -84,6 +84,9 @@ class DeclineReason(Enum):
     CHECK_UNANSWERED = "check_unanswered"
     NOT_IN_THE_BOOKS = "not_in_the_books"
     CANNOT_SAVE = "cannot_save"
+    LOCKED = "locked"
+    UNKEYED = "unkeyed"
+    NOT_PERSONALISED = "not_personalised"
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +140,8 @@ class PresentedWristband:
     """This device's top-up and payout totals so far, by venue period."""
     replaced: SettlementStatus = UNKNOWN_SETTLEMENT
     """During a reissue, the status of the wristband whose account is moved."""
+    chip_refusal: TapRefusal | None = None
+    """The decline for a chip that must not be written, whatever its record says."""
 
 
 def authorise(
@@ -183,7 +188,9 @@ def check_wristband(
     presented: PresentedWristband, terms: VenueTerms, name_of: Callable[[bytes], str]
 ) -> TapRefusal | None:
     """Run checks 2 and 3, which do not depend on the order."""
-    return _check_readable(presented, terms) or _check_standing(presented, terms, name_of)
+    if presented.chip_refusal is not None and presented.view == UnreadableWristband(None):
+        return presented.chip_refusal  # It explains why the slots cannot be read.
+    return _check_readable(presented, terms) or _check_standing(presented, terms, name_of) or presented.chip_refusal
 
 
 def _check_role(tap: TapRequest, device: AuthorisingDevice) -> TapRefusal | None:

@@ -189,6 +189,8 @@ REISSUE_REASONS: Final = frozenset(
         DeclineReason.OVERWRITTEN,
         DeclineReason.UNREADABLE,
         DeclineReason.WORN_OUT,
+        DeclineReason.LOCKED,
+        DeclineReason.UNKEYED,
         DeclineReason.REPLACED,
         DeclineReason.PAID_OUT,
     }

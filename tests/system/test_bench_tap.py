@@ -6,11 +6,14 @@ from mesh.bench.tap import TapWorkload, measure_tap
 from reader.chips.timing import Chip, whole_tap
 
 
-@pytest.mark.parametrize("chip", [Chip.NTAG213, Chip.NTAG424, Chip.ISO_DEP])
+@pytest.mark.parametrize(
+    ("chip", "is_keyed"), [(Chip.NTAG213, False), (Chip.NTAG424, False), (Chip.NTAG424, True), (Chip.ISO_DEP, False)]
+)
 @pytest.mark.full
-def test_air_time_of_the_commands_sent_is_that_of_the_chip(chip):
-    result = measure_tap(TapWorkload(taps=1, stored=1_000, arriving=10_000, chip=chip), lambda text: None)
-    modelled_ms = sum(cost.total_us for cost in whole_tap(chip).values()) / 1000
+def test_air_time_of_the_commands_sent_is_that_of_the_chip(chip, is_keyed):
+    workload = TapWorkload(taps=1, stored=1_000, arriving=10_000, chip=chip, is_keyed=is_keyed)
+    result = measure_tap(workload, lambda text: None)
+    modelled_ms = sum(cost.total_us for cost in whole_tap(chip, is_keyed=is_keyed).values()) / 1000
     assert (result["chip"], result["taps"]) == (chip.value, 1)
     assert result["stages"]["air"]["p50"] == pytest.approx(modelled_ms, abs=0.01)
 

@@ -47,6 +47,7 @@ PURE: Final = tuple(
     reader.tap.machine reader.tap.venue_views reader.wristbands.authorisation reader.wristbands.offline_limits
     reader.wristbands.online_checks mesh.messages reader.payments reader.tap.payment_flow reader.tap.phases
     reader.tap.staff_actions reader.tap.state reader.wristbands.decline_text reader.wristbands.torn_tap
+    reader.chips.secure_messaging reader.chips.ntag424_layout reader.chips.ntag424_native
     """.split()
 )
 
@@ -178,6 +179,11 @@ ROWS: Final = (
         PRODUCT,
         never=("tests", "experiments", "tools", "pytest", "hypothesis"),
         reason="the product runs where only its own dependencies are installed",
+    ),
+    Row(
+        PRODUCT,
+        never=("sphragis",),
+        reason="it is under the GPL, and only checks the emulator in tests",
     ),
     Row(
         ("tests", "tools"),

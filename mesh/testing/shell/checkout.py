@@ -16,11 +16,14 @@ from typing import Final
 
 import trio
 
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.testing.shell.machine import ChangeSignal, SimMachine
 from reader.chips.emulator import EmulatorResponse, activate_chip
 from reader.chips.image import CardImage, sealed_slots
-from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, INS_UPDATE_BINARY, IsoDepChip
-from reader.chips.ntag21x import FAST_READ, SLOT_PAGES, WRITE, Ntag21xChip
+from reader.chips.iso_dep import INS_READ_BINARY, INS_UPDATE_BINARY
+from reader.chips.ntag21x import ACCESS_AT, FAST_READ, SLOT_PAGES, WRITE, Ntag21xChip
+from reader.chips.ntag424 import Ntag424Chip
+from reader.chips.ntag424_layout import KEYED_SLOT_BYTES, NATIVE_CLASS, Native
 from reader.chips.profile import ChipLost, ChipProfile, DetectedChip
 from reader.chips.timing import LAYOUTS, Chip
 from reader.display import lines as screens
@@ -143,7 +146,7 @@ class CheckoutHardware:
         transceive = partial(self._transceive, band, activate_chip(band.image))
         if band.image.chip in LAYOUTS:
             return Ntag21xChip(found.uid, transceive, lambda: self._band is band)
-        return IsoDepChip(found.uid, transceive)
+        return Ntag424Chip(found.uid, transceive, is_emulated=True)
 
     def close(self) -> None:
         self.remove_wristband()
@@ -166,10 +169,12 @@ class CheckoutHardware:
             )
             if tears:
                 count = self._rng.randint(0, size) if self._bytes_left is None else self._bytes_left
-            band.image = band.image.programmed(response.offset, response.program[:count])
+            band.image = response.applied(band.image, count)
             if tears:
                 self._tear(count)
             band.image = band.image.remembering(earlier)
+        else:
+            band.image = response.applied(band.image)
         return response.data
 
     def _should_tear(self, chip: Chip, command: bytes, size: int) -> bool:
@@ -195,10 +200,13 @@ class CheckoutHardware:
 
 def _tear_point_of(chip: Chip, command: bytes) -> TearPoint | None:
     """Return the step of a tap to which a chip command belongs."""
-    if chip not in LAYOUTS:
-        code, read, write, reads_all = command[1], INS_READ_BINARY, INS_UPDATE_BINARY, command[4] == FILE_BYTES
+    if chip not in LAYOUTS and command[0] == NATIVE_CLASS:
+        code, read, write = command[1], int(Native.READ_DATA), int(Native.WRITE_DATA)
+        reads_all = command[9:10] != bytes([KEYED_SLOT_BYTES])
+    elif chip not in LAYOUTS:
+        code, read, write, reads_all = command[1], INS_READ_BINARY, INS_UPDATE_BINARY, command[4] != SIGNED_RECORD_BYTES
     else:
-        code, read, write, reads_all = command[0], FAST_READ, WRITE, command[-1] == LAYOUTS[chip].config
+        code, read, write, reads_all = command[0], FAST_READ, WRITE, command[-1] == LAYOUTS[chip].config + ACCESS_AT
     if code == write:
         return TearPoint.WRITING
     if code == read:

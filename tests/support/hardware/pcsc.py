@@ -100,7 +100,7 @@ def activate(band):
 
     def respond(command):
         response = execute(command, band.image.memory)
-        band.image = band.image.programmed(response.offset, response.program)
+        band.image = response.applied(band.image)
         return response.data
 
     return respond

@@ -29,7 +29,7 @@ class Memory:
 
         def answer(command: bytes) -> bytes:
             response = execute(command, self.image.memory)
-            self.image = self.image.programmed(response.offset, response.program)
+            self.image = response.applied(self.image)
             return response.data
 
         if chip in LAYOUTS:

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
 
 from mesh.core.kinds import Operation
 from mesh.entries.packed_record import MAC_RECORD_BYTES
 from reader.card import ValidWristband
+from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
-from reader.chips.ntag21x import FAST_READ, PAGE_BYTES, PWD_AUTH, WRITE, Ntag21xChip, tap_commands
+from reader.chips.ntag21x import ACK, CFGLCK, FAST_READ, PAGE_BYTES, PROT, PWD_AUTH, WRITE, Ntag21xChip, tap_commands
 from reader.chips.ntag_memory import NAK, PagedChip
-from reader.chips.profile import ChipLost, ChipRefused, SealKind, WristbandContext
+from reader.chips.profile import ChipLost, ChipObstacle, ChipRefused, SealKind, WristbandContext
 from reader.chips.timing import LAYOUTS, Chip
 from tests.support.hardware.chips import CARD, Band
 
-SMALL = [Chip.NTAG215, Chip.NTAG216]
+SMALL = [Chip.NTAG213, Chip.NTAG215, Chip.NTAG216]
 
 
 @pytest.fixture(params=SMALL, ids=lambda chip: chip.value)
@@ -124,12 +127,12 @@ def test_unresponsive_chip_is_distinguished_from_removed_chip(is_present, error)
 
 def test_worn_out_page_and_short_answer_are_refusals_not_crashes(band):
     chip, _ = band.read()
-    band.image = band.image.programmed(LAYOUTS[band.image.chip].config * PAGE_BYTES, bytes(4))
+    band.image = band.image.programmed((LAYOUTS[band.image.chip].config - 1) * PAGE_BYTES, b"\xff\xff")
     with pytest.raises(ChipRefused, match="write-protected"):
         chip.write_slot(0, bytes(MAC_RECORD_BYTES))
-    broken = Ntag21xChip(b"uid", lambda command: b"\x00", lambda: True)
+    broken = Ntag21xChip(b"uid", lambda command: bytes(3), lambda: True)
     broken.enter(CARD)
-    with pytest.raises(ChipRefused, match="returned 1 bytes"):
+    with pytest.raises(ChipRefused, match="returned 3 bytes"):
         broken.read_slots()
 
 
@@ -138,3 +141,90 @@ def test_malformed_commands_get_a_nak(band):
     for command in (b"", b"\x60\x00", b"\x30\xff", b"\x3a\x05\x04", b"\xa2\x04", b"\xa2\x00mine", bytes([PWD_AUTH])):
         assert chip.answer(command, band.image.memory) == (NAK, 0, b"")
     assert len(chip.answer(b"\x30\x04", band.image.memory)[0]) == 16
+
+
+def configure(band, above_cfg0, data):
+    band.image = band.image.programmed((LAYOUTS[band.image.chip].config + above_cfg0) * PAGE_BYTES, data)
+
+
+def test_leftover_read_protection_and_attempt_limit_are_cleared_before_the_password_is_enabled(band):
+    configure(band, 1, bytes([PROT | 3]))
+    for frames in range(2 * 14):
+        torn = Band(band.image, frames_left=frames)
+        with suppress(ChipLost):
+            torn.tap(Operation.TOP_UP, 2000)
+        assert phone(torn, bytes([FAST_READ, 0, LAYOUTS[band.image.chip].config])) != NAK
+    assert torn.image.memory[-3 * PAGE_BYTES] == 0 and Band(torn.image).balance() == 2000
+
+
+def test_balance_behind_our_own_read_protection_is_recovered(band):
+    band.tap(Operation.TOP_UP, 2000)
+    configure(band, 1, bytes([PROT]))
+    read = bytes([FAST_READ, 0, LAYOUTS[band.image.chip].first])
+    assert phone(band, read) == NAK
+    band.tap(Operation.SALE, 650)
+    assert band.balance() == 1350 and phone(band, read) != NAK
+
+
+def test_chip_that_someone_else_protected_against_reading_is_reported_as_locked(band):
+    configure(band, 0, bytes([4, 0, 0, 4, PROT, 5, 0, 0]) + b"them")
+    with pytest.raises(ChipRefused, match="is locked and cannot be read"):
+        band.read()
+
+
+def test_locked_configuration_is_an_obstacle_unless_it_is_already_ours(band):
+    used = Band(band.image)
+    used.tap(Operation.TOP_UP, 2000)
+    for each in (band, used):
+        configure(each, 1, bytes([CFGLCK]))
+    assert (band.read()[0].obstacle, used.read()[0].obstacle) == (ChipObstacle.LOCKED, None)
+    assert phone(band, bytes([WRITE, LAYOUTS[band.image.chip].config]) + bytes(4)) == NAK
+
+
+def test_lock_bits_are_an_obstacle_exactly_if_they_cover_a_slot(band):
+    """The bits of the slots' pages are those of the data sheet's figures of the dynamic lock bytes."""
+    layout = LAYOUTS[band.image.chip]
+    covering = {Chip.NTAG213: range(6, 12), Chip.NTAG215: (6, 7), Chip.NTAG216: (12, 13)}[band.image.chip]
+    for bit in range(max(covering) + 1):
+        locked = Band(band.image)
+        assert phone(locked, bytes([WRITE, layout.config - 1]) + (1 << bit).to_bytes(4, "little")) == ACK
+        phone(locked, bytes([WRITE, layout.config - 1]) + bytes(4))  # A lock bit cannot be cleared.
+        writes = {phone(locked, bytes([WRITE, page]) + bytes(4)) for page in range(layout.first, layout.config - 1)}
+        assert (locked.read()[0].obstacle is ChipObstacle.LOCKED) == (NAK in writes) == (bit in covering)
+
+
+def test_static_lock_bits_protect_the_first_pages(band):
+    phone(band, bytes([WRITE, 2, 0, 0, 0x10, 0x80]))
+    assert [phone(band, bytes([WRITE, page]) + b"link") for page in (4, 5, 15)] == [NAK, ACK, NAK]
+
+
+def test_password_protection_starts_at_the_next_activation(band):
+    chip = ActiveChip(band.image)
+    assert chip.transceive(bytes([WRITE, LAYOUTS[band.image.chip].config, 4, 0, 0, 4])) == ACK
+    assert chip.transceive(bytes([WRITE, 4]) + b"link") == ACK
+    assert ActiveChip(chip.image).transceive(bytes([WRITE, 4]) + b"link") == NAK
+
+
+def test_first_tap_enables_the_password_last_and_does_not_use_it(band):
+    band.tap(Operation.TOP_UP, 2000)
+    assert PWD_AUTH not in [command[0] for command in band.sent]
+    assert [command[1] for command in band.sent if command[0] == WRITE][-1] == LAYOUTS[band.image.chip].config
+
+
+def test_attempt_limit_counts_across_activations_and_then_locks_the_password(band):
+    configure(band, 1, bytes([2]))
+    answers = []
+    for password in (b"oops", b"\xff" * 4, b"oops", b"oops", b"\xff" * 4):
+        chip = ActiveChip(band.image)
+        answers.append(len(chip.transceive(bytes([PWD_AUTH]) + password)) == 2)
+        band.image = chip.image
+    assert answers == [False, True, False, False, False]
+
+
+def test_reset_restores_the_factory_memory(band):
+    factory = band.image
+    band.tap(Operation.TOP_UP, 2000)
+    chip, _ = band.read()
+    assert not chip.is_factory_fresh()
+    chip.reset()
+    assert band.image == factory and band.read()[0].is_factory_fresh()

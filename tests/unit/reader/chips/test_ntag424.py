@@ -6,12 +6,14 @@ import pytest
 
 from mesh.core.kinds import Operation
 from reader.card import ValidWristband
-from reader.chips.emulator import activate_chip
+from reader.chips.emulator import ActiveChip, BlockLink, activate_chip
+from reader.chips.hidden_state import FACTORY_STATE
 from reader.chips.image import blank_image
-from reader.chips.iso_dep import IsoDepChip, tap_commands
+from reader.chips.ntag424 import Ntag424Chip
+from reader.chips.ntag424_layout import FileSettings
 from reader.chips.ntag424_memory import Ntag424
-from reader.chips.profile import ChipRefused
-from reader.chips.timing import Chip
+from reader.chips.profile import ChipLost, ChipObstacle, ChipRefused
+from reader.chips.timing import Chip, tap_commands
 from tests.support.hardware.chips import Band
 
 APPLICATION, NDEF = "00a4040007d276000085010100", "00a4000c02e104"
@@ -62,8 +64,8 @@ def band() -> Band:
 
 
 def test_top_up_and_sale_send_exactly_the_commands_of_the_timing_model(band):
-    modelled = [command for _, command in tap_commands(is_type_4=True)]
     for operation, amount in ((Operation.TOP_UP, 2000), (Operation.SALE, 650)):
+        modelled = [command for _, command in tap_commands(Chip.NTAG424, is_first=operation is Operation.TOP_UP)]
         band.tap(operation, amount)
         assert [(frame[:2], len(frame)) for frame in band.sent] == [(frame[:2], len(frame)) for frame in modelled]
     _, view = band.read()
@@ -84,4 +86,62 @@ def test_chip_with_random_uid_is_rejected(band):
     """In random ID mode the chip has no stable identifier that is readable without a key."""
     execute = activate_chip(band.image)
     with pytest.raises(ChipRefused, match="random ID"):
-        IsoDepChip(b"", lambda command: execute(command, band.image.memory).data).select()
+        Ntag424Chip(b"", lambda command: execute(command, band.image.memory).data).select()
+
+
+def configured(band, settings):
+    band.image = band.image.with_state(FACTORY_STATE.with_settings(2, FileSettings.decode(bytes.fromhex(settings))))
+
+
+def test_chip_that_needs_a_key_for_writing_is_recognised_before_any_write(band):
+    configured(band, "0000e0")
+    chip, _ = band.read()
+    assert chip.obstacle is ChipObstacle.LOCKED
+    with pytest.raises(ChipRefused, match="6982"):
+        chip.write_slot(0, bytes(106))
+
+
+def test_chip_that_needs_a_suppliers_key_for_reading_is_reported_as_locked(band):
+    configured(band, "030000")
+    with pytest.raises(ChipRefused, match="locked"):
+        band.read()
+
+
+@pytest.mark.parametrize(("length", "obstacle"), [(42, None), *((n, ChipObstacle.LONG_URL) for n in (43, 79, 254))])
+def test_url_that_the_first_record_would_overwrite_is_an_obstacle(band, length, obstacle):
+    band.image = band.image.programmed(0, length.to_bytes(2, "big") + b"u" * length)
+    assert band.read()[0].obstacle is obstacle
+
+
+def test_wristband_whose_long_url_was_overwritten_by_an_earlier_version_keeps_working(band):
+    band.image = band.image.programmed(0, (79).to_bytes(2, "big") + b"u" * 79)
+    band.tap(Operation.TOP_UP, 2000)
+    assert band.read()[0].obstacle is None and band.balance() == 2000
+
+
+def test_emulator_application_is_accepted_only_from_the_emulator():
+    image = blank_image(b"serial 1", Chip.ISO_DEP)
+    assert Ntag424Chip(b"", ActiveChip(image).transceive, is_emulated=True).select().serial == b"serial 1"
+    with pytest.raises(ChipRefused, match="not one of ours"):
+        Ntag424Chip(b"", ActiveChip(image).transceive).select()
+
+
+@pytest.mark.parametrize("count", [1, 50, 105])
+def test_write_in_one_frame_is_atomic(band, count):
+    band.left = count
+    with pytest.raises(ChipLost):
+        band.tap(Operation.TOP_UP, 2000)
+    assert band.image.memory == bytes(256)
+
+
+@pytest.mark.parametrize(("length", "kept"), [(120, 0), (121, 50)])
+def test_chained_write_can_be_torn(band, length, kept):
+    execute = activate_chip(band.image)
+    for command in (APPLICATION, NDEF, f"00d60000{length:02x}" + "ff" * length):
+        response = execute(bytes.fromhex(command), band.image.memory)
+    assert response.applied(band.image, 50).memory.count(0xFF) == kept
+
+
+def test_frame_above_the_announced_size_is_not_received():
+    assert BlockLink(125).receive(b"\x02" + bytes(125)) == (None, bytes(125))
+    assert BlockLink(125).receive(b"\x02" + bytes(126)) == (None, None)

@@ -22,11 +22,12 @@ from tests.support.hardware.radio import CARD, Memory, find
 IN_COMMUNICATE_THRU = 0x42
 IN_LIST_PASSIVE_TARGET = b"\x4a"
 RF_CONFIGURATION_TIMINGS = b"\x32\x02"
+REAL_CHIPS = [chip for chip in Chip if chip is not Chip.ISO_DEP]
 ISO_DEP_RECORD = bytes(range(1, SIGNED_RECORD_BYTES + 1))
 PACKED_RECORD = expand(bytes(range(0x81, 0x81 + 24)), CARD.card, CARD.event)
 
 
-@pytest.mark.parametrize("kind", Chip)
+@pytest.mark.parametrize("kind", REAL_CHIPS)
 def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind):
     transport = Transport()
     radio = Radio(frontend(transport))
@@ -44,7 +45,7 @@ def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind):
     assert transport.is_unplugged
 
 
-@pytest.mark.parametrize("kind", Chip)
+@pytest.mark.parametrize("kind", REAL_CHIPS)
 def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind):
     transport = Transport()
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
@@ -56,7 +57,7 @@ def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind):
     assert set(transport.commands) == {IN_COMMUNICATE_THRU}
 
 
-@pytest.mark.parametrize("kind", Chip)
+@pytest.mark.parametrize("kind", REAL_CHIPS)
 def test_removed_wristband_and_unplugged_reader_raise_different_errors(kind):
     transport = Transport()
     radio = Radio(frontend(transport))
@@ -136,7 +137,7 @@ class TimeoutSpy(Transport):
         return super().read(timeout)
 
 
-@pytest.mark.parametrize("kind", Chip)
+@pytest.mark.parametrize("kind", REAL_CHIPS)
 def test_host_waits_longer_for_a_chip_than_the_device_does(kind):
     """An ACR122U cannot abort a command, so a late response would be attributed to the next command."""
     transport = TimeoutSpy()
@@ -170,12 +171,23 @@ def test_corrupt_response_is_retried_once():
 def test_random_uid_is_ignored(uid, known):
     """A 4-byte uid that starts with 08 is random and would give a new wristband id on every tap."""
     transport = Transport()
-    band = Memory(blank_image(b"serial 1", Chip.ISO_DEP)).on_antenna()
+    band = Memory(blank_image(b"serial 1", Chip.NTAG424)).on_antenna()
     transport.chip = replace(band, uid=bytes.fromhex(uid))
     radio = Radio(frontend(transport))
     found = radio.poll()
     assert found is not None
-    assert radio.activate(found).select() == ChipIdentity(bytes.fromhex(known), b"serial 1")
+    if known:
+        assert radio.activate(found).select() == ChipIdentity(bytes.fromhex(known), b"")
+    else:
+        with pytest.raises(ChipRefused, match="random ID"):
+            radio.activate(found).select()
+
+
+def test_phone_that_imitates_the_emulators_application_is_rejected():
+    transport = Transport()
+    transport.chip = replace(Memory(blank_image(b"serial 1", Chip.ISO_DEP)).on_antenna(), uid=b"\x08abc")
+    with pytest.raises(ChipRefused, match="not one of ours"):
+        find(Radio(frontend(transport)))
 
 
 def test_select_includes_le_so_that_the_applet_returns_its_serial():
