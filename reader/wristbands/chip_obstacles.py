@@ -9,13 +9,21 @@ from reader.card import CardView, ValidWristband
 from reader.chips.profile import ChipObstacle
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
 
-
 _DECLINES: Final = {
     ChipObstacle.LOCKED: (DeclineReason.LOCKED, _("Use another wristband: this one is write-protected or faulty.")),
-    ChipObstacle.UNKEYED: (DeclineReason.UNKEYED, _("Use another wristband: this event accepts keyed wristbands only.")),
-    ChipObstacle.LONG_URL: (DeclineReason.OVERWRITTEN, _("Use another wristband: the URL on this one is longer than 42 bytes.")),
+    ChipObstacle.UNKEYED: (
+        DeclineReason.UNKEYED,
+        _("Use another wristband: this event accepts keyed wristbands only."),
+    ),
+    ChipObstacle.LONG_URL: (
+        DeclineReason.OVERWRITTEN,
+        _("Use another wristband: the URL on this one is longer than 42 bytes."),
+    ),
     ChipObstacle.COPIED: (DeclineReason.OTHER_CHIP, _("Do not serve. This wristband is a copy.")),
-    ChipObstacle.NOT_PERSONALISED: (DeclineReason.NOT_PERSONALISED, _("Use a wristband that the office has personalised, or let this till sync: this one has no keys.")),
+    ChipObstacle.NOT_PERSONALISED: (
+        DeclineReason.NOT_PERSONALISED,
+        _("Use a wristband that the office has personalised, or let this till sync: this one has no keys."),
+    ),
 }
 _WITH_A_BALANCE: Final = {
     ChipObstacle.LOCKED: _("Replace this wristband at a till: it is write-protected or faulty."),

@@ -91,7 +91,9 @@ def test_top_up_by_bank_card_that_the_tap_confirms_keys_the_wristband(till):
         band = blank()
         await life.types(NewOrder(Operation.TOP_UP, 2000))
         await life.types(Pay(PaymentMethod.CARD))
-        life.commands.send_nowait(BankCardResult(CardResultUnknown(is_manual=True), life.terminal.machine.phase.request))
+        life.commands.send_nowait(
+            BankCardResult(CardResultUnknown(is_manual=True), life.terminal.machine.phase.request)
+        )
         await trio.sleep(1)
         await life.holds(band)
         assert band.image.is_keyed and (await life.holds(band)).balance_minor == 2000
