@@ -18,6 +18,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "staff": "Publish the list of cashiers.",
         "stock": "Record deliveries to bars.",
         "cases": "Find a wristband; inspect and resolve double spends.",
+        "traders": "Assign bars to traders, record payments, issue statements.",
         "plan": "Estimate clone detection and settlement delays for a site.",
         "exposure": "Estimate the worst loss from clones or a stolen device.",
     },
@@ -127,6 +128,13 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh stall open ./crepes --name 'Crêpes Marie' --prices prices.csv",
         "tapmesh stall open ./crepes",
         "tapmesh stall prices new.csv ./crepes",
+    ),
+    "traders": (
+        "tapmesh traders assign 'Crêpes Marie' 'Bar A' 'Bar B' --commission 10 --commission-vat 19 --venue ./event",
+        "tapmesh traders statement --out statements --venue ./event",
+        "tapmesh traders pay 'Crêpes Marie' 1250.00 --venue ./event",
+        "tapmesh traders list ./settlement",
+        "tapmesh traders verify statement-1-crêpes-marie.zip --root venue.pem",
     ),
     "venue": (
         "tapmesh venue init ./event --name 'Riverside 2031' --zone north --zone south --per-tap-cap 50",

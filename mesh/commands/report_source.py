@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _ARCHIVE_SUFFIX: Final = ".zip"
 
 
-class _NightType(click.ParamType):  # type: ignore[type-arg]
+class NightType(click.ParamType):  # type: ignore[type-arg]
     name = f"N|{CORRECTIONS}"
 
     def get_metavar(self, param: click.Parameter, ctx: click.Context | None = None) -> str:
@@ -60,7 +60,7 @@ def source_options(command: Callable[..., None]) -> Callable[..., None]:
     path = click.Path(path_type=Path)
     for option in (
         click.option(
-            "--night", type=_NightType(), help="Show only this night, or the corrections after the end of the event."
+            "--night", type=NightType(), help="Show only this night, or the corrections after the end of the event."
         ),
         click.option(
             "--root",

@@ -4,7 +4,7 @@
 
     TRADER           = [revision, name, commission, commission_vat, is_on_net, first_night, last_night, [serial, ...]]
     TRADER_PAYMENT   = [name, day, amount_minor, repeat, is_cancelled]
-    TRADER_STATEMENT = [number, name, night, day, previous, digest(32), [amount_minor, ...]]
+    TRADER_STATEMENT = [number, name, night, day, previous, digest(32), [amount_minor, ...], known_entries]
 
 These entries reach every device and cannot be erased, so the trader's business name is their only text.
 """
@@ -110,10 +110,12 @@ class IssuedStatement:
     digest: bytes
     """Identifies the contents, without the number and the day."""
     amounts: Amounts
+    known_entries: int = 0
+    """The number of money entries, of all devices, from which it was issued."""
 
     def encode(self) -> bytes:
-        day = _day_number(self.day)
-        return encode([self.number, self.trader, self.night, day, self.previous, self.digest, list(self.amounts)])
+        header = self.number, self.trader, self.night, _day_number(self.day), self.previous
+        return encode([*header, self.digest, list(self.amounts), self.known_entries])
 
 
 def decode_assignment(body: bytes) -> Assignment:
@@ -153,18 +155,21 @@ def decode_payment(body: bytes) -> Payment:
 def decode_issued_statement(body: bytes) -> IssuedStatement:
     """Decode and validate a TRADER_STATEMENT body, or raise :class:`BadTraderEntry` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
-        case [number, trader, night, day, previous, digest, list(values)] if (
+        case [number, trader, night, day, previous, digest, list(values), known] if (
             is_int_in(number, 1, UINT32_MAX)
             and _is_name(trader)
             and is_int_in(night, 0, NIGHTS_MAX + 1)
             and _is_day(day)
             and is_int_in(previous, 0, number - 1)
+            and is_int_in(known, 0, UINT32_MAX)
             and is_bytes_of(digest, DIGEST_BYTES)
             and len(amounts := [value for value in values if _is_amount(value)]) == len(values) == len(Amounts._fields)
         ):
-            return IssuedStatement(number, trader, night, _date_of(day), previous, digest, Amounts(*amounts))
+            return IssuedStatement(number, trader, night, _date_of(day), previous, digest, Amounts(*amounts), known)
         case _:
-            raise BadTraderEntry("a TRADER_STATEMENT body must be [number, name, night, day, previous, digest, totals]")
+            raise BadTraderEntry(
+                "a TRADER_STATEMENT body must be [number, name, night, day, previous, digest, totals, known entries]"
+            )
 
 
 def _is_name(value: Value) -> TypeGuard[str]:
@@ -218,6 +223,7 @@ def _show_statement(issued: IssuedStatement) -> dict[str, DisplayValue]:
         "day": issued.day.isoformat(),
         "previous": issued.previous,
         "digest": issued.digest.hex(),
+        "known_entries": issued.known_entries,
         **{f"{name}_minor": amount for name, amount in issued.amounts._asdict().items()},
     }
 

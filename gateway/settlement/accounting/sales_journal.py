@@ -16,8 +16,8 @@ from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rebuild import has_current_postings
 from gateway.settlement.accounting.rows import LedgerRows
-from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Fields, Genesis
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.codec import decode_all_validated
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -70,10 +70,8 @@ def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
     unposted = examine_wristbands(holdings, TapReader(holdings)).unposted
 
     def entries(log_id: bytes) -> Iterator[Fields]:
-        genesis = holdings.geneses[log_id]
-        for fields in posted_entries(holdings.batches(log_id, 1, ENTRY_SEQ_MAX), genesis, unposted.get(log_id, {})):
-            if fields[KIND] == Kind.TAP or (fields[KIND] in _POSTED_KINDS and _is_valid(fields, genesis, holdings)):
-                yield fields
+        batches = holdings.batches(log_id, 1, ENTRY_SEQ_MAX)
+        return journal_entries(batches, holdings.geneses[log_id], unposted.get(log_id, {}), holdings.views.root)
 
     for device in holdings.views.devices.all():
         if device.roles & SELLING:
@@ -81,9 +79,18 @@ def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
             yield from register_shifts(device, logs, chain.from_iterable(entries(log.log_id) for log in logs), scope)
 
 
-def _is_valid(fields: Fields, genesis: Genesis, holdings: Holdings) -> bool:
+def journal_entries(
+    batches: Iterable[EntryBatch], genesis: Genesis, unposted: Collection[bytes], root: VenueRoot
+) -> Iterator[Fields]:
+    """Yield the entries of a money log that the ledger's journal posts. `unposted` has id prefixes to leave out."""
+    for fields in posted_entries(batches, genesis, unposted):
+        if fields[KIND] == Kind.TAP or (fields[KIND] in _POSTED_KINDS and _is_valid(fields, genesis, root)):
+            yield fields
+
+
+def _is_valid(fields: Fields, genesis: Genesis, root: VenueRoot) -> bool:
     try:
-        DEFINITIONS[fields[KIND]].read_valid(fields[BODY], genesis, holdings.views.root)
+        DEFINITIONS[fields[KIND]].read_valid(fields[BODY], genesis, root)
     except InvalidEntry:
         return False
     return True

@@ -2,7 +2,7 @@
 
 ::
 
-    comment = "tapmesh archive 1" LF hex(certificate) LF hex(signature)
+    comment = "tapmesh " label " 1" LF hex(certificate) LF hex(signature)
 
 Signing the file rather than its members leaves no unsigned header that other ZIP tools could read differently, and a
 verifier parses nothing but the comment before it has authenticated the file.
@@ -17,7 +17,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, NamedTuple
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile
 
 from nacl.exceptions import BadSignatureError
@@ -35,7 +35,7 @@ ARCHIVE_BYTES_MAX: Final = 32 * 2**30
 
 _VERSION: Final = 1
 _SIGNATURE_CHARS: Final = 2 * SIGNATURE_BYTES
-_COMMENT: Final = re.compile(rb"tapmesh archive ([0-9]{1,4})\n((?:[0-9a-f]{2})+)\n([0-9a-f]{%d})\Z" % _SIGNATURE_CHARS)
+_COMMENT: Final = re.compile(rb"tapmesh ([a-z]+) ([0-9]{1,4})\n((?:[0-9a-f]{2})+)\n([0-9a-f]{%d})\Z" % _SIGNATURE_CHARS)
 _COMMENT_BYTES_MAX: Final = 2 * CERTIFICATE_BYTES_MAX + _SIGNATURE_CHARS + 32
 _MEMBERS_MAX: Final = LOGS_MAX + 16
 _READ_BYTES: Final = 2**20
@@ -47,25 +47,42 @@ class BadArchive(PeerError):
     """The file is not an intact archive of this venue."""
 
 
+class ZipType(NamedTuple):
+    """A use of the container. Each has its own signature domain, so that one cannot pass for another."""
+
+    label: str
+    domain: Domain
+    command: str
+    """The command that writes such files."""
+
+
+NIGHT_ARCHIVE: Final = ZipType("archive", Domain.ARCHIVE, "tapmesh night close")
+
+
 @contextmanager
-def create_signed_zip(path: Path, certificate: DeviceCertificate, sign: SignStatement) -> Iterator[ZipFile]:
+def create_signed_zip(
+    path: Path, certificate: DeviceCertificate, sign: SignStatement, zip_type: ZipType = NIGHT_ARCHIVE
+) -> Iterator[ZipFile]:
     """Yield an empty ZIP file. When the block ends, sign it and give it the name `path`, durably and atomically."""
     with create_file(path) as file:
         with ZipFile(file, "w", ZIP_DEFLATED, compresslevel=1) as archive:
-            archive.comment = f"tapmesh archive {_VERSION}\n{certificate.der.hex()}\n{'0' * _SIGNATURE_CHARS}".encode()
+            title = f"tapmesh {zip_type.label} {_VERSION}"
+            archive.comment = f"{title}\n{certificate.der.hex()}\n{'0' * _SIGNATURE_CHARS}".encode()
             yield archive
         signed_bytes = file.seek(-_SIGNATURE_CHARS, os.SEEK_END)
-        signature = sign(Domain.ARCHIVE, _digest(file, signed_bytes))
+        signature = sign(zip_type.domain, _digest(file, signed_bytes))
         file.seek(signed_bytes)
         file.write(signature.hex().encode())
 
 
 @contextmanager
-def open_signed_zip(path: Path, root: VenueRoot) -> Iterator[tuple[ZipFile, DeviceCertificate]]:
+def open_signed_zip(
+    path: Path, root: VenueRoot, zip_type: ZipType = NIGHT_ARCHIVE
+) -> Iterator[tuple[ZipFile, DeviceCertificate]]:
     """Yield an authenticated ZIP file and its signer, or raise :class:`BadArchive`. The caller must check the role."""
-    with open_file(path, meaning="the archive") as file:
+    with open_file(path, meaning=f"the {zip_type.label}") as file:
         try:
-            signer = _authenticate(file, root)
+            signer = _authenticate(file, root, zip_type)
             with ZipFile(file) as archive:
                 _check_members(archive)
                 yield archive, signer
@@ -80,7 +97,7 @@ def open_unauthenticated_zip(path: Path) -> Iterator[ZipFile]:
     """Yield a signed ZIP file without checking its signature, or raise :class:`BadArchive`."""
     with open_file(path, meaning="the archive") as file:
         try:
-            _read_comment(file)
+            _read_comment(file, NIGHT_ARCHIVE)
             with ZipFile(file) as archive:
                 _check_members(archive)
                 yield archive
@@ -88,32 +105,32 @@ def open_unauthenticated_zip(path: Path) -> Iterator[ZipFile]:
             raise BadArchive(f"it is damaged ({error})") from error
 
 
-def _read_comment(file: BinaryIO) -> tuple[bytes, bytes]:
+def _read_comment(file: BinaryIO, zip_type: ZipType) -> tuple[bytes, bytes]:
     """Return the signer's certificate and the signature."""
     size = file.seek(0, os.SEEK_END)
     if size > ARCHIVE_BYTES_MAX:
         raise BadArchive(f"it is larger than {ARCHIVE_BYTES_MAX >> 30} GiB, the limit for an archive")
     file.seek(max(0, size - _COMMENT_BYTES_MAX))
     comment = _COMMENT.search(file.read(_COMMENT_BYTES_MAX))
-    if comment is None:
+    if comment is None or comment[1].decode() != zip_type.label:
         raise BadArchive(
-            "it does not end with a signature: it is truncated, damaged or repacked, or 'tapmesh night close' did "
+            f"it does not end with a signature: it is truncated, damaged or repacked, or '{zip_type.command}' did "
             "not write it"
         )
-    if int(comment[1]) != _VERSION:
-        raise BadArchive(f"it has format {int(comment[1])}, and this version of tapmesh reads format {_VERSION}")
-    return bytes.fromhex(comment[2].decode()), bytes.fromhex(comment[3].decode())
+    if int(comment[2]) != _VERSION:
+        raise BadArchive(f"it has format {int(comment[2])}, and this version of tapmesh reads format {_VERSION}")
+    return bytes.fromhex(comment[3].decode()), bytes.fromhex(comment[4].decode())
 
 
-def _authenticate(file: BinaryIO, root: VenueRoot) -> DeviceCertificate:
-    certificate, signature = _read_comment(file)
+def _authenticate(file: BinaryIO, root: VenueRoot, zip_type: ZipType) -> DeviceCertificate:
+    certificate, signature = _read_comment(file, zip_type)
     size = file.seek(0, os.SEEK_END)
     try:
         signer = parse_device_certificate(certificate, root)
     except PeerError as error:
         raise BadArchive(f"it belongs to another venue, or its signer's certificate is damaged ({error})") from error
     try:
-        statement = encode_statement(Domain.ARCHIVE, _digest(file, size - _SIGNATURE_CHARS))
+        statement = encode_statement(zip_type.domain, _digest(file, size - _SIGNATURE_CHARS))
         VerifyKey(signer.log_key).verify(statement, signature)
     except BadSignatureError as error:
         raise BadArchive(f"it was changed or damaged after {signer.name!r} signed it") from error

@@ -1,0 +1,149 @@
+"""The managers' records about traders. They are few, so they are read from the managers' logs when they are needed."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import count
+from typing import Final, TypeAlias
+
+from mesh.core.device_name import folded_name, plain_name, same_device_name
+from mesh.core.kinds import Lane, Role
+from mesh.entries.definition import InvalidEntry
+from mesh.entries.trader import (
+    ORGANISER,
+    RULES_TRADERS,
+    TRADER,
+    TRADER_PAYMENT,
+    TRADER_STATEMENT,
+    Assignment,
+    Commission,
+    IssuedStatement,
+    Payment,
+)
+from mesh.errors import LocalError
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.night.holdings import Holdings
+
+Record: TypeAlias = Assignment | Payment | IssuedStatement
+_DEFINITIONS: Final = {int(one.kind): one for one in (TRADER, TRADER_PAYMENT, TRADER_STATEMENT)}
+_PAYMENT_ID_CHARS: Final = 8
+
+
+class UnknownTrader(LocalError):
+    """No trader of that name has been recorded."""
+
+
+@dataclass(frozen=True, slots=True)
+class Trader:
+    """A trader is identified by its name, whatever the letter case."""
+
+    name: str
+    commission: Commission
+
+
+class TraderBook:
+    """A set of records. `ignored` are those that a revocation has cut off."""
+
+    def __init__(self, records: Iterable[Record], ignored: Iterable[Record] = ()) -> None:
+        self._records = sorted(set(records), key=lambda record: record.encode())
+        self.ignored = frozenset(ignored).difference(self._records)
+        assignments = (record for record in self._records if isinstance(record, Assignment))
+        self._assignments = sorted(assignments, key=lambda assignment: assignment.revision)
+        # A payment stays visible even if the entry that introduced its trader is cut off.
+        self._traders = {folded_name(one.trader): Trader(one.trader, Commission()) for one in self._records}
+        self._traders |= {folded_name(one.trader): Trader(one.trader, one.commission) for one in self._assignments}
+
+    @classmethod
+    def read(cls, *sources: Holdings) -> TraderBook:
+        """Collect the records that any of the sources stores."""
+        counted: dict[bytes, Record] = {}
+        ignored: dict[bytes, Record] = {}
+        if any(source.views.money_rules() >= RULES_TRADERS for source in sources):
+            for source in sources:
+                for entry_id, record, is_cut_off in _read_records(source):
+                    (ignored if is_cut_off else counted)[entry_id] = record
+        return cls((counted[entry_id] for entry_id in counted.keys() - ignored.keys()), ignored.values())
+
+    def traders(self) -> list[Trader]:
+        """Return all traders by name."""
+        return [trader for key, trader in sorted(self._traders.items()) if key != ORGANISER]
+
+    def get(self, name: str) -> Trader | None:
+        return self._traders.get(folded_name(plain_name(name))) if plain_name(name) else None
+
+    def find(self, name: str) -> Trader:
+        """Like :meth:`get`, but raise :class:`UnknownTrader`."""
+        if (trader := self.get(name)) is None:
+            known = ", ".join(repr(one.name) for one in self.traders()) or "none"
+            raise UnknownTrader(
+                f"no trader is named {name!r} (known traders: {known}). Add one with 'tapmesh traders assign'"
+            )
+        return trader
+
+    def holder(self, serial: int, night: int) -> str | None:
+        """Return the name of a register's trader in a night; `ORGANISER` if it was taken back, None if unassigned."""
+        for assignment in reversed(self._assignments):
+            if serial in assignment.serials and night in assignment.nights:
+                return self._traders[folded_name(assignment.trader)].name
+        return None
+
+    def periods(self, serial: int, nights: range) -> list[tuple[range, str | None]]:
+        """Divide consecutive nights by the register's :meth:`holder`."""
+        limits = {
+            end for one in self._assignments if serial in one.serials for end in (one.nights.start, one.nights.stop)
+        }
+        periods: list[tuple[range, str | None]] = []
+        for start in sorted({nights.start, *(limit for limit in limits if limit in nights)}):
+            holder = self.holder(serial, start)
+            if not periods:
+                periods.append((nights, holder))
+            elif holder != periods[-1][1]:
+                earlier, earlier_holder = periods.pop()
+                periods += [(range(earlier.start, start), earlier_holder), (range(start, nights.stop), holder)]
+        return periods
+
+    def next_revision(self) -> int:
+        return self._assignments[-1].revision + 1 if self._assignments else 1
+
+    def payments(self, trader: Trader, *, with_cancelled: bool = False) -> list[Payment]:
+        """Return a trader's payments, oldest first."""
+        records = (one for one in self._records_of(trader) if isinstance(one, Payment))
+        by_id = {payment_id(one): one for one in sorted(records, key=lambda one: one.is_cancelled)}
+        payments = (one for one in by_id.values() if with_cancelled or not one.is_cancelled)
+        return sorted(payments, key=lambda one: (one.day, one.amount_minor, one.repeat))
+
+    def statements(self, trader: Trader, night: int | None = None) -> list[IssuedStatement]:
+        """Return a trader's statements, oldest first: all, or those for a night. Night 0 is the whole event."""
+        issued = (one for one in self._records_of(trader) if isinstance(one, IssuedStatement))
+        return sorted((one for one in issued if night in {None, one.night}), key=lambda one: one.number)
+
+    def unused_numbers(self) -> Iterator[int]:
+        """Yield the next statement numbers. A revoked manager's are skipped, but cannot exhaust the range."""
+        newest = max((one.number for one in self._records if isinstance(one, IssuedStatement)), default=0)
+        skipped = {one.number for one in self.ignored if isinstance(one, IssuedStatement)}
+        return (number for number in count(newest + 1) if number not in skipped)
+
+    def _records_of(self, trader: Trader) -> Iterator[Record]:
+        return (record for record in self._records if same_device_name(record.trader, trader.name))
+
+
+def payment_id(payment: Payment) -> str:
+    """Return the short id by which a manager cancels a payment."""
+    key = replace(payment, trader=folded_name(payment.trader), is_cancelled=False)
+    return hashlib.sha256(key.encode()).hexdigest()[:_PAYMENT_ID_CHARS]
+
+
+def _read_records(source: Holdings) -> Iterator[tuple[bytes, Record, bool]]:
+    """Yield each valid record after its entry id, and whether a revocation has cut it off."""
+    for log_id, genesis in source.geneses.items():
+        if genesis.lane is not Lane.CONTROL or Role.MANAGER not in genesis.certificate.roles:
+            continue
+        for batch in source.batches(log_id, 1, ENTRY_SEQ_MAX):
+            for (_, _, seq, _, _, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
+                if (definition := _DEFINITIONS.get(kind)) is not None:
+                    with suppress(InvalidEntry):
+                        record = definition.read_valid(body, genesis, source.views.root)
+                        yield entry_id, record, source.views.trust.is_cut_off(log_id, seq, entry_id)

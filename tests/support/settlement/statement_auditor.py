@@ -1,0 +1,92 @@
+"""An independent audit of traders' statements, from docs/spec/statement.md. It imports no product code.
+
+The product starts from what the ledger owes the bars. This starts from what a trader has earned, and subtracts the
+money that is already in its hands. The ledger's independent audit supplies the authentic entries and the posted taps.
+"""
+
+from collections import Counter, defaultdict
+from decimal import ROUND_HALF_UP, Decimal
+
+import cbor2
+
+from tests.support.settlement.auditor import AUDITOR
+
+CONTROL, MONEY = 0, 1
+TAP, SALE, NIGHT_MARK, TRADER, TRADER_PAYMENT = 16, 23, 42, 50, 51
+GOODS, TIP = 0, 3
+WRISTBAND, CARD, CASH = 0, 1, 2
+EVENT_ENDED, EVENT_RESUMED = 4, 5
+TAP_EFFECTS = {0: ("held", 1), 1: ("held", 1), 2: ("sales", 1), 3: ("sales", -1), 4: ("sales", -1), 5: ("held", -1)}
+
+
+def audit_traders(root_pem, entries, withheld=()):
+    """Return by trader the event's `due`, `commission` with its VAT, and `paid`; and each night's `earned`."""
+    root_key = AUDITOR.parse_root(root_pem)
+    posted = AUDITOR.audit(root_pem, entries, withheld=withheld).posted_taps
+    logs = AUDITOR.read_logs(root_key, entries)
+    for entry in withheld:
+        logs[entry.log].entries.append(entry)
+    trusted, revoked = AUDITOR.find_trusted(logs, root_key)
+
+    def records(kind):
+        found = AUDITOR.select_entries(logs, CONTROL, kind)
+        return [cbor2.loads(one.body) for one, log in found if "manager" in log.device.roles and one.id in trusted]
+
+    assignments, marks = sorted(records(TRADER)), Counter(map(tuple, records(NIGHT_MARK)))
+    ends = [night for event, night in marks if marks[EVENT_ENDED, night] > marks[EVENT_RESUMED, night]]
+    last_night = max(ends, default=1000)
+    cut_off = {one.id for log in logs.values() if log.device.serial in revoked for one in log.entries} - trusted
+    takings = defaultdict(Counter)
+    for serial, night, sums in _read_money_logs(logs, posted, cut_off):
+        holders = [
+            name
+            for _, name, _, _, _, first, last, serials in assignments
+            if first <= min(night, last_night) <= last and serial in (int.from_bytes(one) for one in serials)
+        ]
+        if holders and holders[-1]:
+            takings[holders[-1], min(night, last_night + 1)].update(sums)
+    terms, results = {name: rates for _, name, *rates, _, _, _ in assignments}, defaultdict(Counter)
+    for (name, night), sums in takings.items():
+        rate, vat_rate, is_on_net = terms[name]
+        commission = _percent(sums["sales"] - is_on_net * sums["vat"], rate)
+        commission += _percent(commission, vat_rate)
+        earned = sums["sales"] + sums["tips"] - sums["held"] - commission
+        results[name].update({"due": earned, "commission": commission, ("earned", night): earned})
+    payments = set(map(tuple, records(TRADER_PAYMENT)))
+    for name, day, amount, repeat, _ in payments:
+        if (name, day, amount, repeat, True) not in payments:
+            results[name].update({"due": -amount, "paid": amount})
+    return dict(results)
+
+
+def _read_money_logs(logs, posted, cut_off):
+    """Yield each money log's serial, night and sums. `held` is the cash and card money that the bar has taken."""
+    nonces = set()
+    for log in AUDITOR.oldest_first(logs):
+        if log.lane != MONEY:
+            continue
+        sums, entries = Counter(), sorted(log.entries, key=lambda entry: entry.seq)
+        for entry in entries:
+            if entry.kind == TAP and entry.id in posted:
+                _, operation, amount, *_ = cbor2.loads(entry.body)
+                key, sign = TAP_EFFECTS.get(operation, ("held", 0))
+                sums[key] += 0 if key == "held" and entry.id in cut_off else sign * amount
+            elif entry.kind == SALE and (log.device.serial, (sale := cbor2.loads(entry.body))[2]) not in nonces:
+                nonces.add((log.device.serial, sale[2]))
+                if entry.id not in cut_off or {method for method, _, _ in sale[4]} - {CARD, CASH}:
+                    _add_receipt(sums, sale[3][4], sale[4])
+        yield log.device.serial, int.from_bytes(cbor2.loads(entries[0].body)[1][6:8]), sums
+
+
+def _add_receipt(sums, lines, tenders):
+    for kind, _, _, _, _, _, rate, gross, net in lines:
+        sums["sales"] += gross if kind == GOODS else 0
+        sums["tips"] += gross if kind == TIP else 0
+        sums["vat"] += gross - net if kind == GOODS and None not in (rate, net) else 0
+    for method, amount, _ in tenders:
+        sums["held"] += amount if method in {CARD, CASH} else 0
+        sums["sales"] -= amount if method == WRISTBAND else 0  # Its tap counts instead, if that is posted.
+
+
+def _percent(amount, hundredths):
+    return int((Decimal(amount * hundredths) / 10_000).quantize(Decimal(1), ROUND_HALF_UP))
