@@ -7,8 +7,7 @@ the ledger exactly as it was when the index was loaded.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, cast
 
@@ -59,8 +58,8 @@ class LedgerReader:
     def __init__(self, open_source: Callable[[], LedgerSource], root: VenueRoot) -> None:
         self._root = root
         self._for_requests, self._for_refresh = open_source(), open_source()
-        with self._for_refresh.snapshot() as rows:
-            self._index = self._load(rows)
+        with self._for_refresh.snapshot() as snapshot:
+            self._index = self._load(snapshot.rows)
 
     @property
     def state(self) -> LedgerState:
@@ -68,32 +67,27 @@ class LedgerReader:
 
     def refresh(self) -> None:
         """Load the index again if the ledger has changed."""
-        with self._for_refresh.snapshot() as rows:
-            if _version(rows) != self._index.version:
-                self._index = self._load(rows)
+        with self._for_refresh.snapshot() as snapshot:
+            if _version(snapshot.rows) != self._index.version:
+                self._index = self._load(snapshot.rows)
 
-    def find(self, prefix: str) -> list[bytes]:
-        """Return the known wristbands whose ids begin with these hexadecimal digits."""
+    def look_up(self, prefix: str, accepts: Callable[[bytes], bool]) -> tuple[Statement | None, LedgerState]:
+        """Return the statement of a wristband, if there is one, and the state of the ledger that it was read from.
+
+        The wristband's id begins with the hexadecimal digits `prefix`, and satisfies `accepts`.
+        """
         first, last = (bytes.fromhex(prefix.ljust(2 * WRISTBAND_ID_BYTES, digit)) for digit in "0f")
-        return self._for_requests.wristbands_between(first, last)
-
-    def statement(self, wristband: bytes) -> tuple[Statement | None, LedgerState]:
-        """Return a wristband's statement if it has taps, and the state of the ledger that it was read from."""
-        with self._reading() as index:
-            return index.ledger.statement(wristband), index.state
+        index = self._index
+        with self._for_requests.snapshot() as snapshot:
+            if snapshot.rows.epoch != index.ledger.epoch:
+                raise LedgerUnavailable("the ledger was restored, and is being loaded again")
+            index.rows.current = snapshot.rows
+            wristband = next(filter(accepts, snapshot.wristbands_between(first, last)), None)
+            return None if wristband is None else index.ledger.statement(wristband), index.state
 
     def close(self) -> None:
         self._for_requests.close()
         self._for_refresh.close()
-
-    @contextmanager
-    def _reading(self) -> Iterator[_Index]:
-        index = self._index
-        with self._for_requests.snapshot() as rows:
-            if rows.epoch != index.ledger.epoch:
-                raise LedgerUnavailable("the ledger was restored, and is being loaded again")
-            index.rows.current = rows
-            yield index
 
     def _load(self, current: LedgerRows) -> _Index:
         rows = _RowsUpToHeads(current)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, date, datetime, tzinfo
+from functools import lru_cache
 from typing import Final, Literal, NamedTuple
 
-from babel.dates import format_datetime
+from babel.dates import format_date
 
 from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.ledger_reader import LedgerState
@@ -155,9 +156,13 @@ class Wording:
 
     def _time(self, time_ms: int, *, with_zone: bool = False) -> str:
         local = datetime.fromtimestamp(min(time_ms, _TIME_MS_MAX) / 1000, UTC).astimezone(self.zone)
-        pattern = "d. MMM, HH:mm" if self.language == "de" else "d MMM, HH:mm"
-        text = format_datetime(local.replace(tzinfo=None), pattern, locale=self.language)
+        text = f"{_format_day(local.date(), self.language)}, {local:%H:%M}"
         return f"{text} {local.tzname()}" if with_zone else text
+
+
+@lru_cache(maxsize=256)
+def _format_day(day: date, language: str) -> str:
+    return format_date(day, "d. MMM" if language == "de" else "d MMM", locale=language)
 
 
 def _describe(movement: Movement) -> str:

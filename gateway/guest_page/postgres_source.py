@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable
+from gateway.guest_page.ledger_source import Snapshot
+from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
@@ -21,29 +22,23 @@ class PostgresSource:
         self._session: Session | None = None
 
     @contextmanager
-    def snapshot(self) -> Iterator[LedgerRows]:
-        with self._transaction() as session:
-            yield PostgresRows(session)
-
-    def wristbands_between(self, first: bytes, last: bytes) -> list[bytes]:
-        with self._transaction() as session:
+    def snapshot(self) -> Iterator[Snapshot]:
+        def wristbands_between(first: bytes, last: bytes) -> list[bytes]:
             rows = session.execute("SELECT DISTINCT card FROM {schema}.tap WHERE card BETWEEN %s AND %s", (first, last))
-        return [wristband for (wristband,) in rows]
+            return [wristband for (wristband,) in rows]
+
+        try:
+            session = self._begin()
+            yield Snapshot(PostgresRows(session), wristbands_between)
+            session.execute("ROLLBACK")
+        except BaseException:
+            self.close()
+            raise
 
     def close(self) -> None:
         if self._session is not None:
             self._session.close()
             self._session = None
-
-    @contextmanager
-    def _transaction(self) -> Iterator[Session]:
-        try:
-            session = self._begin()
-            yield session
-            session.execute("ROLLBACK")
-        except BaseException:
-            self.close()
-            raise
 
     def _begin(self) -> Session:
         if self._session is not None:

@@ -20,8 +20,8 @@ from gateway.guest_page import texts
 from gateway.guest_page.attempts import Network, identify_client
 from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.ledger_reader import LedgerReader
-from gateway.guest_page.ledger_source import open_source
 from gateway.guest_page.office_api import OFFICE_ROUTES, handle_office
+from gateway.guest_page.opening import open_source
 from gateway.guest_page.settings import PageSettings
 from gateway.guest_page.site import GuestSite
 from mesh.errors import TapmeshError

@@ -14,6 +14,7 @@ import secrets
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from http import HTTPStatus
 from typing import Final
 from urllib.parse import parse_qsl
@@ -65,13 +66,13 @@ class GuestSite:
         cookie = _COOKIE.search(request.headers.get("cookie", ""))
         browser_secret = secrets.token_hex(16) if cookie is None else cookie[1]
         # A ticket cannot be guessed, so a guest who has signed in is exempt from the limit.
-        wristband = self._check_ticket(form.get("ticket", ""))
-        if wristband is None:
-            if wait_s := self.attempts.wait_s(client, self.monotonic_s()):
-                refusal = pages.sign_in(HTTPStatus.TOO_MANY_REQUESTS, texts.TOO_MANY_ATTEMPTS)
-                return _with_header(refusal, "retry-after", str(math.ceil(wait_s)))
-            wristband = self._check_code(form.get("number", ""), form.get("code", ""))
-        visit = None if wristband is None else self._open(wristband, browser_secret)
+        if (wristband := self._check_ticket(form.get("ticket", ""))) is not None:
+            visit = self._open(wristband.hex(), lambda _: True, browser_secret)
+        elif wait_s := self.attempts.wait_s(client, self.monotonic_s()):
+            refusal = pages.sign_in(HTTPStatus.TOO_MANY_REQUESTS, texts.TOO_MANY_ATTEMPTS)
+            return _with_header(refusal, "retry-after", str(math.ceil(wait_s)))
+        else:
+            visit = self._sign_in(form, browser_secret)
         if visit is None:
             self.attempts.record_failure(client, self.monotonic_s())
             return pages.sign_in(HTTPStatus.FORBIDDEN, texts.NO_MATCH)
@@ -108,13 +109,12 @@ class GuestSite:
         self.store.add(StoredClaim(*visible, claims.browser, digest), sealed, dropped)
         return replace(claims, stored=self.store.of_wristband(claim.wristband))
 
-    def _check_code(self, number: str, code: str) -> bytes | None:
-        """Return the wristband that the code opens. If several share the number, the code tells them apart."""
-        if (credentials := parse_credentials(number, code)) is None:
+    def _sign_in(self, form: Mapping[str, str], browser_secret: str) -> Visit | None:
+        """If several wristbands share the number, the code tells them apart."""
+        if (credentials := parse_credentials(form.get("number", ""), form.get("code", ""))) is None:
             return None
         prefix, code = credentials
-        key = self.settings.access_key
-        return next((one for one in self.ledger.find(prefix) if is_access_code(key, one, code)), None)
+        return self._open(prefix, partial(is_access_code, self.settings.access_key, typed=code), browser_secret)
 
     def _ticket(self, wristband: bytes) -> str:
         return (wristband + hmac.digest(self.settings.access_key, _TICKET_DOMAIN + wristband, "sha256")[:16]).hex()
@@ -125,12 +125,13 @@ class GuestSite:
         wristband = bytes.fromhex(match[1])
         return wristband if hmac.compare_digest(ticket, self._ticket(wristband)) else None
 
-    def _open(self, wristband: bytes, browser_secret: str) -> Visit | None:
-        statement, ledger = self.ledger.statement(wristband)
+    def _open(self, prefix: str, accepts: Callable[[bytes], bool], browser_secret: str) -> Visit | None:
+        statement, ledger = self.ledger.look_up(prefix, accepts)
         if statement is None:
             return None
         if ledger.config is None:
             raise LedgerUnavailable("the ledger has no venue configuration yet: run 'tapmesh venue publish'")
+        wristband = statement.wristband
         # Hashed with the wristband, so that the file does not show which claims came from one person.
         browser = hashlib.sha256(wristband + browser_secret.encode()).digest()
         claims = WristbandClaims(statement, self.store.of_wristband(wristband), browser)

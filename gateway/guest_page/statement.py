@@ -14,8 +14,9 @@ from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
-from mesh.core.entry import decode_entry
+from mesh.core.codec import decode_validated
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.entries.fields import BODY, KIND, TIME_MS
 from mesh.entries.sale import LineKind, decode_sale
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
@@ -137,17 +138,17 @@ class GuestLedger(VenueLedger):
             yield Movement(Activity.REIMBURSEMENT, time_ms, "", credit.amount_minor)
 
     def _time_ms(self, log: int, seq: int, id_prefix: bytes) -> int:
-        entries = self._rows.entries(log, seq, seq)
-        return next((decode_entry(data).time_ms for entry_id, data in entries if entry_id.startswith(id_prefix)), 0)
+        stored = (data for entry_id, data in self._rows.entries(log, seq, seq) if entry_id.startswith(id_prefix))
+        return next((int(decode_validated(data)[TIME_MS]) for data in stored), 0)
 
     def _items(self, tap: Transaction) -> tuple[Item, ...]:
         """Find the order that a tap paid for. Its SALE entry follows the last of its payments."""
         ranges = ((1, _NEARBY_ENTRIES), (_NEARBY_ENTRIES + 1, 2 * SALE_TENDERS_MAX))
         pages = (self._rows.entries(tap.log, tap.seq + first, tap.seq + last) for first, last in ranges)
         for _, data in chain.from_iterable(pages):
-            if tap.tap_id in data and (entry := decode_entry(data)).kind == Kind.SALE:
+            if tap.tap_id in data and (fields := decode_validated(data))[KIND] == Kind.SALE:
                 with suppress(PeerError):  # A quarantined entry is stored too.
-                    order = decode_sale(entry.body).order
+                    order = decode_sale(fields[BODY]).order
                     return tuple(
                         Item(line.kind, self._product_name(order.catalogue, line.product), abs(line.quantity))
                         for line in order.lines

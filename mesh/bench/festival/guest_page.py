@@ -5,14 +5,13 @@ from __future__ import annotations
 import re
 import time
 from collections import defaultdict
-from contextlib import closing
 from random import Random
 from typing import Final
 from urllib.parse import urlencode
 
 import trio
 
-from gateway.guest_page.ledger_source import open_source
+from gateway.guest_page.opening import open_source
 from gateway.guest_page.settings import Organiser, PageSettings, make_settings
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
@@ -98,8 +97,8 @@ def _sign_uploads(venue: Venue, rng: Random, count: int) -> list[_Upload]:
 
 def _fill_forms(directory: FestivalDirectory, settings: PageSettings, rng: Random, count: int) -> list[bytes]:
     """Return the bodies of requests for random wristbands, by number and code."""
-    with closing(open_source(str(directory.device(DeviceName.SETTLEMENT)), settings.root.venue_id)) as source:
-        wristbands = rng.choices(source.wristbands_between(b"", b"\xff" * 8), k=count)
+    with open_source(str(directory.device(DeviceName.SETTLEMENT)), settings.root.venue_id).snapshot() as snapshot:
+        wristbands = rng.choices(snapshot.wristbands_between(b"", b"\xff" * 8), k=count)
     forms = [{"number": wristband_number(one), "code": access_code(settings.access_key, one)} for one in wristbands]
     return [urlencode(form if index % _CLAIM_EVERY else form | _CLAIM).encode() for index, form in enumerate(forms)]
 
