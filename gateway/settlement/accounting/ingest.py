@@ -13,7 +13,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -108,18 +108,19 @@ class LedgerIngest:
         An older version stores decisions without posting them. This catches up without rebuilding the ledger.
         """
         for log, entry in self._logs.manager_entries({*MANAGER_CLAIM_KINDS, *PAYOUT_KINDS}):
-            contents = classify_entries(log, [(entry.seq, entry.id, entry.kind, entry.body)], self._root)
-            for wristband, claim in contents.claims:
+            fields = entry.seq, entry.id, entry.kind, entry.body
+            if entry.kind in PAYOUT_KINDS:
+                self._add_payout(log, *fields, time_ms=entry.time_ms)
+                continue
+            for wristband, claim in classify_entries(log, [fields], self._root).claims:
                 self._add_claim(wristband, claim)
-            self._add_payouts(log, contents, {entry.id: entry.time_ms})
 
-    def _add_payouts(self, log: LedgerLog, contents: LogContents, times_ms: Mapping[bytes, int]) -> list[bytes]:
-        """Return the wristbands concerned. `times_ms` has the entries' timestamps by id."""
-        wristbands: list[bytes] = []
-        for body, seq, entry_id in contents.payouts if self._posts_payouts else ():
-            position = EntryPosition(log.number, seq, entry_id[:HASH_PREFIX_BYTES])
-            wristbands += self.payouts.add(body, position, times_ms[entry_id])
-        return wristbands
+    def _add_payout(
+        self, log: LedgerLog, seq: int, entry_id: bytes, kind: int, body: bytes, *, time_ms: int
+    ) -> list[bytes]:
+        """Add a manager's entry about payouts, and return the wristbands whose accounts it may change."""
+        position = EntryPosition(log.number, seq, entry_id[:HASH_PREFIX_BYTES])
+        return self.payouts.add(kind, body, position, time_ms) if self._posts_payouts else []
 
     def ingest_all(self, batches: Sequence[OfferedBatch]) -> list[BatchResult]:
         """Call :meth:`ingest` for each batch of an upload."""
@@ -259,9 +260,9 @@ class LedgerIngest:
             self._invalidate_aborted(log, abort)
         for wristband, claim in contents.claims:
             self._add_claim(wristband, claim)
-        if contents.payouts:
-            times_ms = {entry_id: fields[TIME_MS] for entry_id, fields in zip(batch.ids, batch.fields, strict=True)}
-            self.dirty.update(self._add_payouts(log, contents, times_ms))
+        for seq, entry_id, kind, body in contents.payouts:
+            time_ms = batch.fields[seq - batch.first_seq][TIME_MS]
+            self.dirty.update(self._add_payout(log, seq, entry_id, kind, body, time_ms=time_ms))
         rules = self._logs.rules_version()
         for proof in contents.forks:
             self._apply_fork_proof(proof)

@@ -12,11 +12,11 @@ from mesh.core.approval import Approval
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch
 from mesh.core.fork import ForkProof
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.online_check import CheckRequest, CheckResponse, decode_check_response
 from mesh.core.revocation import RevocationStatement
 from mesh.entries.approval_release import APPROVAL_RELEASE
-from mesh.entries.bank_payout import PAYOUT_KINDS, PayoutBody
+from mesh.entries.bank_payout import PAYOUT_KINDS
 from mesh.entries.definition import InvalidEntry
 from mesh.entries.table import DEFINITIONS
 from mesh.entries.tap_body import AbortBody, decode_taps
@@ -44,7 +44,8 @@ class LogContents:
     transactions: list[tuple[bytes, Transaction]] = field(default_factory=list)
     aborts: list[tuple[AbortBody, int, bytes]] = field(default_factory=list)
     claims: list[tuple[bytes, ReimbursementClaim]] = field(default_factory=list)
-    payouts: list[tuple[PayoutBody, int, bytes]] = field(default_factory=list)
+    payouts: list[tuple[int, bytes, int, bytes]] = field(default_factory=list)
+    """(seq, id, kind, body). Not decoded yet."""
     quarantined: list[tuple[int, bytes, str]] = field(default_factory=list)
     revocations: list[RevocationStatement] = field(default_factory=list)
     forks: list[ForkProof] = field(default_factory=list)
@@ -79,8 +80,8 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
                 claim = decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], log.number, seq)
                 contents.claims.append((decision.card, claim))
         elif kind in PAYOUT_KINDS:
-            with suppress(InvalidEntry):
-                contents.payouts.append((DEFINITIONS[kind].read_valid(body, log.genesis, root), seq, entry_id))
+            if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
+                contents.payouts.append((seq, entry_id, kind, body))
         elif kind == Kind.APPROVAL_RELEASE:
             with suppress(InvalidEntry):
                 contents.releases.append(APPROVAL_RELEASE.read_valid(body, log.genesis, root))

@@ -17,11 +17,14 @@ from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
 from mesh.errors import PeerError
+from mesh.views.wristbands.payouts import PayoutsView
 
 POSTING_RULES_VERSION: Final = 5
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
 TAP_RULES_VERSION: Final = 3
 """The oldest version that posts and quarantines entries as the current one does, except for bank payouts."""
+STOCK_RULES_VERSION: Final = 4
+"""The oldest version that also moves the same stock."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 
 
@@ -30,15 +33,25 @@ def current_rules_row(logs: LedgerLogs) -> RulesRow:
     return RulesRow(POSTING_RULES_VERSION, logs.changes)
 
 
-def has_current_postings(rows: LedgerRows, logs: LedgerLogs) -> bool:
-    """Return True if a rebuild would change no posting and no quarantine verdict."""
-    versions = range(TAP_RULES_VERSION, POSTING_RULES_VERSION + 1)
+def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
+    """Return True if every entry was posted under version `oldest` of the rules, or a later one up to the current."""
+    versions = range(oldest, POSTING_RULES_VERSION + 1)
     return any(row.number in versions and row.changed == logs.changes for row in rows.held(RulesRow))
+
+
+def has_current_postings(rows: LedgerRows, logs: LedgerLogs) -> bool:
+    """Return True if a rebuild would change no posting of a tap and no quarantine verdict."""
+    return is_posted_since(TAP_RULES_VERSION, rows, logs)
 
 
 def has_current_stock(rows: LedgerRows, logs: LedgerLogs) -> bool:
     """Return True if a rebuild would not change the stored stock movements either."""
-    return rows.held(RulesRow) == [current_rules_row(logs)]
+    return is_posted_since(STOCK_RULES_VERSION, rows, logs)
+
+
+def has_current_payouts(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
+    """Return False if an earlier version has stored bank payouts without posting them."""
+    return is_posted_since(POSTING_RULES_VERSION, rows, logs) or not payouts.wristbands()
 
 
 def replay_entries(

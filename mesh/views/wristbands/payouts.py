@@ -26,14 +26,14 @@ from mesh.core.kinds import Kind
 from mesh.core.tables import Table, Tables
 from mesh.entries.bank_payout import (
     BankPayout,
-    PayoutBody,
     PayoutRelease,
     ReversalReason,
     decode_bank_payout,
+    decode_payout_body,
     decode_payout_release,
     decode_payout_reversal,
-    payout_wristbands,
 )
+from mesh.errors import PeerError
 
 
 class PayoutState(StrEnum):
@@ -111,16 +111,26 @@ class PayoutsView:
         """By run."""
         self._is_trusted, self._is_enabled = is_trusted, is_enabled
 
-    def add(self, body: PayoutBody, position: EntryPosition, time_ms: int) -> list[bytes]:
-        """Add a valid entry of a manager. Return the ids of the wristbands that it concerns."""
-        if isinstance(body, PayoutRelease):
-            _insert(self._releases, body.run, _Row(int(Kind.PAYOUT_RELEASE), *position, time_ms, body.encode()))
-            for card, payout_id in body.payouts:
-                _insert(self._by_wristband, card, _Row(int(Kind.PAYOUT_RELEASE), *position, time_ms, payout_id))
-        else:
-            kind = Kind.BANK_PAYOUT if isinstance(body, BankPayout) else Kind.PAYOUT_REVERSAL
-            _insert(self._by_wristband, body.card, _Row(int(kind), *position, time_ms, body.encode()))
-        return payout_wristbands(body)
+    def add(self, kind: int, body: bytes, position: EntryPosition, time_ms: int) -> list[bytes]:
+        """Add a manager's entry, unless it is malformed. Return the wristbands whose accounts it may change."""
+        try:
+            decoded = decode_payout_body(kind, body)
+        except PeerError:
+            return []
+        row = _Row(int(kind), *position, time_ms, body)
+        if not isinstance(decoded, PayoutRelease):
+            _insert(self._by_wristband, decoded.card, row)
+            return [decoded.card]
+        _insert(self._releases, decoded.run, row)
+        changed = [card for card, _ in decoded.payouts if not self._has_one_trusted_payout(card)]
+        for card, payout_id in decoded.payouts:
+            _insert(self._by_wristband, card, _Row(row.kind, *position, time_ms, payout_id))
+        return changed
+
+    def _has_one_trusted_payout(self, card: bytes) -> bool:
+        """Return True in the usual case, in which a release changes no amount."""
+        rows = self._by_wristband.get(card) or ()
+        return len(rows) == 1 and rows[0].kind == Kind.BANK_PAYOUT and self._trusts(rows[0])
 
     def __contains__(self, card: bytes) -> bool:
         return card in self._by_wristband

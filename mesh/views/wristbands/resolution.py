@@ -18,6 +18,7 @@ from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, branch_choices, branch_name, read_tap
 from mesh.views.wristbands.decisions import other_branches, rejected_records
 from mesh.views.wristbands.disputes import disputable_taps
+from mesh.views.wristbands.payouts import paid_out_minor
 from mesh.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
 
 
@@ -104,7 +105,7 @@ def _write_off(
     number = 1 if previous is None else previous.number + 1
     consumed, cap_minor = case.conflict.consumed, _cap_minor(config)
     decision = CaseDecision(case.card, consumed, number, CaseAction.WRITE_OFF, b"", 0, 0, cap_minor, seen)
-    if previous is not None and (has_paid or (case.is_replaced and _overdraws(case, decision))):
+    if previous is not None and (has_paid or (_has_left_account(case) and _overdraws(case, decision))):
         seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
         return replace(previous, number=number, action=CaseAction.WRITE_OFF, seen=seen, own=previous.own & seen)
     return decision
@@ -219,7 +220,7 @@ def _check_superseding(
             f"branch {branch_name(previous.kept)} was unblocked and has been used since. Keeping another branch would "
             "pay the same money twice"
         )
-    if (has_paid or case.is_replaced) and _overdraws(case, decision):
+    if (has_paid or _has_left_account(case)) and _overdraws(case, decision):
         raise CannotResolve("the earlier credit was larger, and the guest has already moved or spent it")
 
 
@@ -232,6 +233,11 @@ def _has_paid_since(source: CaseSource, case: DoubleSpendCase, previous: CaseDec
         record = branch.taps[0].record
         return record is None or any(tap.consumed == previous.kept for tap in source.account(record.card).counted)
     return len(branch.taps) > previous.revived_taps
+
+
+def _has_left_account(case: DoubleSpendCase) -> bool:
+    """Return True if the balance, with any credit, was reissued or paid out."""
+    return case.is_replaced or paid_out_minor(case.account.payouts) > 0
 
 
 def _overdraws(case: DoubleSpendCase, decision: CaseDecision) -> bool:

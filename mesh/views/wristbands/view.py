@@ -22,7 +22,6 @@ from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.entries.aborted_credit import decode_aborted_credit
-from mesh.entries.bank_payout import decode_payout_body
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
@@ -293,9 +292,8 @@ class WristbandsView:
         """Add an entry about bank payouts of an opened control log. Ignore it if malformed or not a manager's."""
         if Role.MANAGER in roles:
             position = EntryPosition(self._log_numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
-            with suppress(PeerError):
-                self.payouts.add(decode_payout_body(kind, body), position, time_ms)
-                self._adjustments_folded += 1
+            self.payouts.add(kind, body, position, time_ms)
+            self._adjustments_folded += 1
 
     def _add_claim(self, card: bytes, claim: ReimbursementClaim) -> None:
         self._state.claims.edit(card, dict)[claim] = None

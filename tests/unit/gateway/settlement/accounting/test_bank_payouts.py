@@ -82,6 +82,19 @@ def test_payouts_that_an_earlier_version_only_stored_are_posted_by_the_rebuild(t
         assert closing_summary(ledger).bank_payouts_minor == 8000
 
 
+def test_a_ledger_of_the_previous_version_without_payouts_needs_no_rebuild(tmp_path):
+    scene, path, progress = PayoutScene(), tmp_path / DATABASE_FILE, []
+    with closing(SqliteLedger(path, VENUE.root)) as ledger:
+        ledger.accept(uploads(scene.logs))
+    with closing(apsw.Connection(str(path))) as database:
+        database.execute("UPDATE rules SET number = ?", (POSTING_RULES_VERSION - 1,))
+    scene.pay(scene.guest)
+    for _ in range(2):
+        with closing(SqliteLedger(path, VENUE.root, progress=progress.append)) as ledger:
+            ledger.accept(uploads(scene.logs))
+            assert (closing_summary(ledger).bank_payouts_minor, progress) == (8000, [])
+
+
 def test_online_checks_approve_nothing_that_was_or_may_have_been_paid_out():
     scene, nothing = PayoutScene(), CheckDecision(CheckVerdict.ALLOWED, 0)
     scene.pay(scene.guest, by=scene.deputy)

@@ -118,6 +118,13 @@ def test_a_clone_is_held_back_until_its_case_is_resolved(scene):
     assert offer(scene, scene.band) == (4000,)
 
 
+def test_a_credit_that_was_paid_out_cannot_be_withdrawn(scene):
+    scene.decide(CaseAction.CREDIT, scene.own)
+    scene.pay(scene.band)
+    scene.decide(CaseAction.WRITE_OFF, scene.own)
+    assert scene.balance(scene.band) == 0
+
+
 def test_missing_taps_hold_back_and_reduce_the_amount(scene):
     scene.guest.sell(LogWriter(BARS[1], number=7), 1200)
     scene.guest.sell(scene.bar_a, 300)
