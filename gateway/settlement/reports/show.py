@@ -119,6 +119,7 @@ def _owed_lines(takings: TakingsReport, money: MoneyFormat) -> Iterator[str]:
         yield from format_amounts("Bar", rows, money, optional=["Voucher sales"])
         yield REFUNDS_NOTE
         yield "Note: Cash and card sales are not owed, because the bars have already received them."
+        yield "Note: 'tapmesh traders list' shows what is due to each trader, after deposits, commission and payments."
 
 
 def _balance_lines(ledger: VenueLedger, money: MoneyFormat) -> Iterator[str]:
