@@ -1,7 +1,8 @@
-"""`tapmesh reader`: run a point of sale, check its readiness and export its texts for translation."""
+"""`tapmesh reader`: run a point of sale, check its readiness and hardware, and export its texts for translation."""
 
 from __future__ import annotations
 
+import sys
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -9,8 +10,8 @@ from typing import Any, Final, Literal
 
 import click
 
-from mesh.commands.options import dir_option
-from mesh.commands.output import exit_on_error
+from mesh.commands.options import FILE, dir_option
+from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import EndpointType, ProgramOptions, device_options
@@ -18,6 +19,7 @@ from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Output
 
 SCREEN_PORT: Final = 7480
+PULLS: Final = 2
 BY_HAND: Final = "by hand"
 DEVICE_HELP: Final = (
     "NFC reader: 'pcsc' (ACR1252U and similar), 'pcsc:NAME' (one of several), 'tty:USB0:pn532' (serial PN532), 'usb' "
@@ -139,3 +141,40 @@ def warm(directory: Path, device_path: str, as_json: bool) -> None:
 
     with exit_on_error():
         run_interruptible(partial(check_readiness, directory, LazyRadio(device_path), Output(as_json)))
+
+
+@reader.command("hardware-test")
+@click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
+@click.option(
+    "--wristbands", type=click.IntRange(1, 100), default=1, show_default=True, help="Samples to test in turn."
+)
+@click.option(
+    "--pulls",
+    type=click.IntRange(0, 20),
+    help=f"Times to pull each wristband away by hand, without and with keys [default: {PULLS} on a terminal, else 0].",
+)
+@click.option("--report", type=FILE, help="File for the report [default: hardware-test-DATE-TIME.json].")
+@click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
+def hardware_test(device_path: str, wristbands: int, pulls: int | None, report: Path | None, as_json: bool) -> None:
+    """Test an NFC reader with blank sample wristbands.
+
+    Runs top-ups, sales and torn taps in a throwaway event, without and with keys, and then resets each wristband. It
+    needs no event or network, and refuses wristbands that are in use. If it is interrupted, run it again on the same
+    wristband. The report has models, timings and APDUs, but no keys.
+
+    Exit code 0: passed. 1: failed. 2: incomplete.
+
+    \b
+    Examples:
+      tapmesh reader hardware-test --device pcsc
+      tapmesh reader hardware-test --device tty:USB0:pn532 --wristbands 10
+    """
+    from reader.hardware_test.procedure import run_hardware_test  # noqa: PLC0415
+    from reader.hardware_test.report import Verdict  # noqa: PLC0415
+
+    if pulls is None:
+        pulls = PULLS if sys.stdout.isatty() else 0
+    with exit_on_error():
+        verdict = run_hardware_test(device_path, report, wristbands, pulls, Output(as_json))
+    if verdict is not Verdict.PASSED:
+        raise click.exceptions.Exit(EXIT_OTHER if verdict is Verdict.FAILED else EXIT_LOCAL)

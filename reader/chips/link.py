@@ -31,6 +31,8 @@ class ChipLink:
     is_present: Callable[[], bool]
     """Looks for the chip again, which resets it."""
     is_emulated: bool = False
+    last_wrapped: Callable[[], list[tuple[bytes, bytes]]] = list
+    """Returns the commands to the reader that carried the last exchange, and their responses, if it needs any."""
 
 
 class HardwareAntenna(Antenna, Protocol):

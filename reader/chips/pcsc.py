@@ -131,7 +131,7 @@ class PcscAntenna:
                 session.start()
             return is_present
 
-        return ChipLink(found.uid, True, session.transceive, reactivate)
+        return ChipLink(found.uid, True, session.transceive, reactivate, last_wrapped=lambda: session.last_wrapped)
 
     def _is_present(self, found: DetectedChip) -> bool:
         """Reset the chip, and check that it has not been replaced by another."""

@@ -83,6 +83,7 @@ class Type2Session:
 
     def __init__(self, reader: str, transmit: Exchange) -> None:
         self._transmit, self._is_acr122 = transmit, "ACR122" in reader
+        self.last_wrapped: list[tuple[bytes, bytes]] = []
 
     def start(self) -> None:
         if self._is_acr122:
@@ -98,6 +99,7 @@ class Type2Session:
             self._transmit(END_SESSION)
 
     def transceive(self, command: bytes) -> bytes:
+        self.last_wrapped = []
         response = self._exchange(command)
         if response is None and command[0] == WRITE and len(self._exchange(bytes([READ, 0])) or b"") > 1:
             # A reader may report the 4-bit ACK as an error. After a NAK the chip would have ignored this READ.
@@ -106,16 +108,21 @@ class Type2Session:
             raise ChipLost(_("the wristband was removed too early"))
         return bytes([response[0] & 0x0F]) if len(response) == 1 else response
 
+    def _send(self, request: bytes) -> bytes:
+        response = self._transmit(request)
+        self.last_wrapped.append((request, response))
+        return response
+
     def _exchange(self, command: bytes) -> bytes | None:
         """Return the chip's response, or None if the reader received nothing that it could vouch for."""
         if self._is_acr122:
-            response = self._transmit(_DIRECT_TRANSMIT + _with_length(_IN_COMMUNICATE_THRU + command))
+            response = self._send(_DIRECT_TRANSMIT + _with_length(_IN_COMMUNICATE_THRU + command))
             if response == _CRC_ERROR and command[0] != WRITE:
                 return _NAK
             is_valid = response.startswith(_COMMUNICATED) and response.endswith(OK)
             return (response[len(_COMMUNICATED) : -2] or None) if is_valid else None
         request = _TRANSPARENT_EXCHANGE + _with_length(bytes([_TRANSCEIVE]) + _with_length(command))
-        objects = _parse_objects(self._transmit(request))
+        objects = _parse_objects(self._send(request))
         data = objects.get(_RESPONSE_DATA, b"")
         is_corrupt = len(data) > 1 and any(objects.get(_RESPONSE_STATUS, b"")[:1])  # ACK and NAK have no CRC.
         return data if data and _succeeded(objects) and not is_corrupt else None

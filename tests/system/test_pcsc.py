@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 from contextlib import closing
 
@@ -112,3 +113,22 @@ def test_missing_busy_and_hung_readers_are_explained_and_reopened(pcscd, monkeyp
                 return False
 
         eventually(is_back)
+
+
+def test_hardware_test_passes_over_pcsc_and_reports_the_readers_wrapping(pcscd, tmp_path):
+    pcscd.start()
+    report, bands = tmp_path / "report.json", [Memory(blank_image(None, chip)) for chip in (Chip.NTAG424, Chip.NTAG215)]
+    with Program(
+        READER, "hardware-test", "--device", "pcsc", "--wristbands", "2", "--report", report, "--json"
+    ) as test:
+        assert "beeps" in test.until("nfc_reader")["warnings"][0]
+        test.until("instruction")
+        for band in bands:
+            with pcscd.presenting(band):
+                test.until("instruction", "verdict")
+            pcscd.until_empty()
+        assert test.wait() == 0, test.seen
+    written = json.loads(report.read_text())
+    assert ACR1252U in written["nfc_reader"]
+    assert [sample["chip"] for sample in written["wristbands"]] == ["NTAG 424 DNA", "NTAG215"]
+    assert written["wristbands"][1]["steps"][0]["exchanges"][0]["wrapped"][0][0] == "ffc2000103950160"
