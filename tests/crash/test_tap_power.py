@@ -23,8 +23,8 @@ SMALL: Final = Chip.NTAG215
 CHIPS: Final = {Chip.NTAG424: 106, SMALL: 24}
 """Bytes written per tap."""
 EDGES: Final = [
-    *((Chip.ISO_DEP, count) for count in (0, 42, 105)),
-    *((Chip.NTAG424, count) for count in (1, 16, 64, 96, 106)),
+    *((Chip.ISO_DEP, count) for count in (0, 16, 42, 64, 96, 105)),
+    *((Chip.NTAG424, count) for count in (1, 106)),  # It keeps all of a write or none.
     *((SMALL, count) for count in (0, 3, 12, 24)),
 ]
 """Tear positions: block and page boundaries, the ends of the record and signature, and a few in between."""
