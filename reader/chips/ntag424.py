@@ -36,6 +36,7 @@ from reader.chips.ntag424_link import Ntag424Link
 from reader.chips.profile import KEYED_SERIAL, READ_LOCKED, ChipIdentity, ChipObstacle, ChipRefused, WristbandContext
 from reader.chips.secure_messaging import diversify
 
+UID_BYTES: Final = 7
 NDEF_LENGTH_BYTES: Final = 2
 NOT_FACTORY_STATE: Final = _("use another wristband: this one has been configured by someone else")
 _NO_MASTERS: Final = _("use the office or a till: this device does not have all of the event's wristband keys")
@@ -96,7 +97,7 @@ class Ntag424Chip(IsoDepChip):
             return emulated
         self._command(SELECT_TYPE_4)
         unkeyed = ChipIdentity(self._uid, b"")
-        self._adopt(self._link.file_settings())
+        self._adopt(self._link.file_settings() if len(self._uid) == UID_BYTES else None)
         if self._generation is not None:
             return ChipIdentity(self._uid, KEYED_SERIAL)
         if self._settings is not None and FREE not in self._settings.readers:

@@ -238,7 +238,7 @@ class TapLoop:
         if polled is None:
             self._misses += 1
             if self._misses >= MISSES_TO_BE_GONE:
-                self._handled_uid = self._paid_uid = None
+                self._handled_uid = self._paid_uid = self._refused_uid = None
             return
         self._misses = 0
         if isinstance(polled, bytes):

@@ -308,3 +308,9 @@ def test_corrupted_commands_and_responses_never_crash_or_change_a_balance_silent
         except ChipRefused:
             continue
         assert slots[0][13:] == band.image.memory[70:163]
+
+
+@pytest.mark.parametrize("length", [1, 4, 40])
+def test_chip_that_claims_to_be_keyed_needs_the_uid_of_an_ntag_424_dna(band, length):
+    chip = Ntag424Chip(bytes(length), ActiveChip(band.image).transceive)
+    assert chip.select().serial == b"" and not chip.supports_keys
