@@ -33,6 +33,7 @@ FIELD_OPTIONS: Final = {
     "fiscal": "--fiscal",
     "card_mac_key": "--allow-ntag",
     "keyed_wristbands": "'venue keys on'",
+    "override_pin": "--reissue-code",
     "keyed_only": "'venue keys on --keyed-only'",
     "keyed_in_bulk": "'venue keys on --personalise office'",
     "chip_key_ids": "the set of wristband keys",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -32,7 +33,7 @@ from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
-from mesh.entries.rules import RULES_LATEST
+from mesh.entries.rules import RULES_LATEST, RULES_REISSUE_CODE
 from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
@@ -52,6 +53,7 @@ from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, FiscalCountry
 from mesh.views.config.document import VenueConfig
+from mesh.views.config.override_pin import new_override_pin
 from mesh.views.membership.chip_keys import KeySettings
 
 _ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
@@ -295,6 +297,12 @@ def starter_command(venue: Path, out: Path) -> None:
     metavar="URL",
     help="Public address of the guest page, for the QR codes at bars and on receipts. An empty value removes it.",
 )
+@click.option(
+    "--reissue-code/--no-reissue-code",
+    default=None,
+    help="Ask for a wristband's access code before replacing it (recommended). Each use prints a new PIN with which "
+    "a manager can override that.",
+)
 @seller_options
 def edit(  # noqa: PLR0913  (one for each option)
     venue: Path,
@@ -309,6 +317,7 @@ def edit(  # noqa: PLR0913  (one for each option)
     courier_zones: tuple[tuple[str, int], ...],
     large_top_up: str | None,
     guest_page: str | None,
+    reissue_code: bool | None,
     **seller: str | None,
 ) -> None:
     """Change the venue configuration.
@@ -323,6 +332,7 @@ def edit(  # noqa: PLR0913  (one for each option)
             trio.run(allow_small_chips, venue)
         if newest_rules:
             trio.run(upgrade_rules, venue)
+        pin, stored_pin = ("", None) if reissue_code is None else _override_pin(read_config(venue), on=reissue_code)
         cap_minor = increment = confirm_minor = None
         # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
         if {cap, rounding, fiscal, large_top_up} != {None}:
@@ -344,10 +354,13 @@ def edit(  # noqa: PLR0913  (one for each option)
             fiscal=fiscal,
             cash_rounding_minor=increment,
             confirm_top_up_minor=confirm_minor,
+            override_pin=stored_pin,
             **details,
         )
         config = trio.run(partial(edit_document, venue, change))
     _print_configuration(config)
+    if pin:
+        echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
     if allow_ntag or newest_rules or change != ConfigEdit():
         echo_lines(["", f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}"])
 
@@ -388,6 +401,19 @@ def _guest_page_change(typed: str, config: VenueConfig) -> dict[str, str]:
     return {} if address == (config.guest_page or "") else {"guest_page": address}
 
 
+def _override_pin(config: VenueConfig, *, on: bool) -> tuple[str, bytes | None]:
+    """Return a new manager's PIN or "", and the value for the configuration or None to leave it."""
+    if not on:
+        return "", b"" if config.reissue_needs_code else None
+    if not config.has_access_codes:
+        raise LocalError("this event has no access codes, because an older version created it. Nothing was changed")
+    if config.rules < RULES_REISSUE_CODE:
+        raise LocalError(
+            "older tills would not ask for the code: update them, and add --newest-rules. Nothing was changed"
+        )
+    return new_override_pin(secrets.token_bytes)
+
+
 def _zone_names(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(map(plain_name, names))
 
@@ -412,6 +438,8 @@ def _print_configuration(config: VenueConfig) -> None:
         echo(f"Guest page: {config.guest_page}")
     if config.chip_key_ids is not None:
         echo(f"Keyed wristbands: {describe_setting(KeySettings.of(config))}")
+    if config.reissue_needs_code:
+        echo("Replacing a wristband needs its access code, or the manager's PIN")
     echo_lines(describe_seller(config))
     if config.rules < RULES_LATEST:
         echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")

@@ -78,6 +78,8 @@ class Kind(IntEnum):
     """The top-up that the next tap corrects, or the reason for a credit without a receipt; money lane."""
     CARD_REFUND = 36
     """The refund to a bank card after the void of a top-up: that it is due, or its outcome; money lane."""
+    REISSUE_OVERRIDE = 37
+    """A manager's PIN allowed a till to replace a wristband without its access code; money lane."""
     CASE_RULING = 38
     """A CASE_DECISION that exempts the guest's own taps on a disputed branch; control lane."""
     TOP_UP_CREDIT = 39

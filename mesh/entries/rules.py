@@ -26,6 +26,8 @@ RULES_CHIP_KEYS: Final = 4
 """A reader or till that reports this version can serve keyed wristbands."""
 RULES_BANK_PAYOUTS: Final = 4
 """Adds the rules of :mod:`mesh.views.wristbands.payouts`."""
+RULES_REISSUE_CODE: Final = 4
+"""A till that reports this version can require an access code for a reissue."""
 RULES_LATEST: Final = 4
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

@@ -35,6 +35,7 @@ from mesh.entries.night_mark import NIGHT_MARK, SIGN_OFF
 from mesh.entries.reasons import describe_reason
 from mesh.entries.receipt_print import PRINT
 from mesh.entries.reimbursement import BORNE
+from mesh.entries.reissue_override import REISSUE_OVERRIDE
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
 from mesh.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
@@ -57,7 +58,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     CHIP_KEY,
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
-    *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, PRINT),
+    *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),

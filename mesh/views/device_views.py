@@ -44,6 +44,7 @@ from mesh.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.views.monitoring.shutdowns import ShutdownsView
 from mesh.views.monitoring.urgent_updates import UrgentUpdatesView
 from mesh.views.register.card_refunds import CardRefundsView
+from mesh.views.register.reissue_overrides import ReissueOverridesView
 from mesh.views.register.vouchers import VouchersView
 from mesh.views.sales.running_totals import RunningTotalsView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
@@ -97,6 +98,7 @@ class DeviceViews:
         self.stock = StockView(self.trust)
         self.vouchers = VouchersView(self.trust, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
+        self.reissue_overrides = ReissueOverridesView(tables)
         self.totals = RunningTotalsView(root, own_logs, tables)
         self.open_bars = OpenBarsView(tables)
         self.heartbeats = HeartbeatsView(self.trust, tables)
@@ -140,6 +142,7 @@ class DeviceViews:
             if genesis.certificate.roles & SELLING:
                 self.vouchers.fold(run)
                 self.card_refunds.fold(run)
+                self.reissue_overrides.fold(run)
                 self.totals.fold(run, genesis)
                 self.closes.fold_money(run)
             self.urgent_updates.fold_aborts(run)

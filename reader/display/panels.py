@@ -39,6 +39,7 @@ NOTICE_S: Final = 5.0
 BALANCE_S: Final = 12.0
 HELP_S: Final = 120.0
 """Long enough for staff and guest to go through disputed purchases."""
+_ACCESS_CODE: Final = (_("Access code"), "code")
 
 
 def transient_panel(
@@ -58,8 +59,11 @@ def transient_panel(
         case Balance(card=card, account=account):
             table, staff = balance_text.table(account, currency), balance_text.sentence(card, account, currency)
             amount, staff = currency.format(screen.balance_minor), in_context(staff, None, abilities)
-            panel = Panel(Light.PLAIN, _("BALANCE"), amount, _("This is your balance."), staff, table=table)
-            return panel, BALANCE_S if table else NOTICE_S
+            offers = (_ACCESS_CODE,) if account.signed_record else ()
+            panel = Panel(
+                Light.PLAIN, _("BALANCE"), amount, _("This is your balance."), staff, offers=offers, table=table
+            )
+            return panel, BALANCE_S if table or offers else NOTICE_S
         case Amber(notice=TapNotice.TAKE_AWAY, operation=Operation() as operation) if not abilities.can_tap(operation):
             return None
         case Amber():
@@ -261,6 +265,8 @@ def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
     is_barred = screen.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
     if is_barred and basket and basket.order and not basket.is_paid_by_card:
         attendee = _("Your wristband was not changed. One moment, please.")
+    if basket is None and screen.refusal.reason is DeclineReason.PAID_OUT:
+        return Panel(Light.RED, title, amount, attendee, staff, offers=(_ACCESS_CODE,))
     balance = currency.format(screen.available_minor)
     offer = (_("Charge {balance} and split").format(balance=balance), f"part {balance}")
     return Panel(Light.RED, title, amount, attendee, staff, offers=(offer,) if screen.available_minor else ())

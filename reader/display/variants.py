@@ -202,6 +202,10 @@ _ON_PAGE: Final[Mapping[str, Message]] = {
         "no card terminal is set up here: ask a manager"
     ),
     "no NFC reader is set up here: start with --device": _("no NFC reader is set up here: ask a manager"),
+    (
+        "ask the guest for the access code, and type 'reissue {number} code' and the code. Without it, a manager "
+        "can type 'reissue {number} override' and the manager's PIN. Nothing was changed"
+    ): _("try again, and enter the access code of wristband {number}. Nothing was changed"),
 }
 """For the page, where staff cannot type commands."""
 _CHARGES: Final = frozenset({None, Operation.SALE, *TOP_UPS})

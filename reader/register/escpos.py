@@ -47,9 +47,10 @@ def encode_receipt(receipt: CustomerReceipt, width: int = PAPER_COLUMNS) -> byte
     return b"".join([rows, _CENTRE, _qr(receipt.qr_text()), _LEFT, _FEED, _CUT])
 
 
-def encode_report(rows: Iterable[ReceiptRow]) -> bytes:
-    """Encode rows that are already transliterated, and cut the paper."""
-    return _encode_rows(rows) + _FEED + _CUT
+def encode_report(rows: Iterable[ReceiptRow], qr_text: str = "") -> bytes:
+    """Encode rows that are already transliterated and an optional QR code, and cut the paper."""
+    code = _CENTRE + _qr(qr_text) + _LEFT if qr_text else b""
+    return _encode_rows(rows) + code + _FEED + _CUT
 
 
 def _encode_rows(rows: Iterable[ReceiptRow]) -> bytes:

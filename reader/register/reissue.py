@@ -6,32 +6,41 @@ aborted are not (:mod:`mesh.views.wristbands.statement`).
 
 `reissue 3f9a-77c2 not 2` first appends a reimbursement for side 2 of a double spend (:mod:`reader.register.dispute`).
 A power cut between the two steps loses nothing, and the command can be repeated.
+
+A venue may require the command to end in `code 7K2M0-XW4Q1`, or in `override` and a manager's PIN.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
+from mesh.core.access_code import parse_credentials
 from mesh.core.currency import Currency
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Lane, Operation
+from mesh.entries.reissue_override import ReissueOverride
+from mesh.entries.staff import NO_CASHIER
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import LocalError
-from mesh.messages import _, join, join_with_word, sentences, with_full_stop
+from mesh.messages import Message, _, join, join_with_word, sentences, with_full_stop
 from mesh.shell.devices.device import Device
 from mesh.shell.service.notice_text import author_name
+from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.number import find_wristband, wristband_number
+from mesh.views.wristbands.payable import witness_record
+from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import outgoing_reissues, record_after_reissue
 from mesh.views.wristbands.statement import (
     AccountStatement,
-    WitnessedRecord,
     account_statement,
     missing_writes,
     records_read,
     records_replaced,
 )
 from reader.display import assistance
+from reader.register.access_codes import Proof, check_proof
 from reader.register.dispute import reimburse_side, reimbursement_text
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
@@ -40,6 +49,15 @@ from reader.wristbands.statement import REISSUE_REASONS, side_lines
 
 LastPresented: TypeAlias = "Balance | Red | None"
 """The screen for the wristband that was last presented to this till."""
+
+
+_NUMBER: Final = re.compile(r".{0,9}|[0-9a-f]{10,16}")
+
+
+class _ReissueRequest(NamedTuple):
+    number: Sequence[str]
+    side: str | None
+    proof: Proof
 
 
 class CannotReissue(LocalError):
@@ -51,22 +69,28 @@ def is_account_command(line: str) -> bool:
 
 
 async def parse_account_command(
-    line: str, device: Device, last: LastPresented, sighted: Callable[[bytes], Sequence[bytes]] = lambda card: ()
+    line: str,
+    device: Device,
+    last: LastPresented,
+    sighted: Callable[[bytes], Sequence[bytes]] = lambda card: (),
+    signer: Callable[[], int] = lambda: NO_CASHIER,
 ) -> NewOrder | None:
     """Return the order for a `reissue` or `correct` command, or None for any other line.
 
-    `sighted` returns the records that this till has read from a wristband.
+    `sighted` returns the records that this till has read from a wristband, and `signer` the cashier.
     """
     match line.lower().split():
-        case ["reissue", *number, "not", side]:
-            card = _select_wristband(number, device, last)
+        case ["reissue", *words]:
+            request = _parse_reissue(words)
+            card = _select_wristband(request.number, device, last)
             _refuse_if_moved_twice(device, card)
-            is_recorded = await reimburse_side(device, card, side)
-            return await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
-        case ["reissue", *number]:
-            card = _select_wristband(number, device, last)
-            _refuse_if_moved_twice(device, card)
-            return await _reissue(device, card, sighted(card))
+            cashier = signer() if await check_proof(device, card, request.proof) else None
+            is_recorded = request.side is not None and await reimburse_side(device, card, request.side)
+            order = await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
+            if cashier is not None:
+                override = ReissueOverride(card, order.amount_minor, cashier)
+                await device.append(Lane.MONEY, Kind.REISSUE_OVERRIDE, override.encode())
+            return order
         case ["correct"]:
             if not isinstance(last, Balance) or not last.account.signed_record:
                 raise CannotReissue(
@@ -75,6 +99,22 @@ async def parse_account_command(
             return await _correct(device, last.card, last.account.signed_record, sighted(last.card))
         case _:
             return None
+
+
+def _parse_reissue(words: list[str]) -> _ReissueRequest:
+    """Parse `[NUMBER] [not SIDE] [code CODE | override PIN]`. The text of a QR code may replace number and code."""
+    side, proof = None, Proof()
+    if "not" in words[:-1]:
+        index = words.index("not")
+        words, side = [*words[:index], *words[index + 2 :]], words[index + 1]
+    if (index := next((n for n, word in enumerate(words) if word in {"code", "override"}), len(words))) < len(words):
+        secret = "".join(words[index + 1 :])
+        words, proof = words[:index], Proof(code=secret) if words[index] == "code" else Proof(manager_pin=secret)
+    elif (credentials := parse_credentials("".join(words))) is not None:
+        words, proof = [credentials[0]], Proof(code=credentials[1])
+    if not _NUMBER.fullmatch("".join(words).replace("-", "")):  # The error must not repeat what may be a code.
+        raise CannotReissue(_("check the wristband number and the access code. Nothing was changed"))
+    return _ReissueRequest(words, side, proof)
 
 
 def _select_wristband(number: Sequence[str], device: Device, last: LastPresented) -> bytes:
@@ -95,9 +135,7 @@ async def _reissue(
     statement, number = await _statement(device, card, sighted), wristband_number(card)
     missing = _missing_text(device, statement)
     if not statement.movable_minor:
-        reason = _("wristband {number} has no balance to move").format(number=number)
-        if outgoing_reissues(device.cards.account(card)):
-            reason = _("the balance of wristband {number} has already been moved to another one").format(number=number)
+        reason = _why_nothing_moves(device.cards.account(card)).format(number=number)
         outcome = _("The dispute was recorded") if is_dispute_recorded else _("Nothing was changed")
         raise CannotReissue(join(". ", (reason, missing, outcome)))
     currency = _currency(device)
@@ -109,6 +147,16 @@ async def _reissue(
     return NewOrder(
         Operation.REISSUE, statement.movable_minor, await _record_to_consume(device, card, statement), note=note
     )
+
+
+def _why_nothing_moves(account: WristbandAccount) -> Message:
+    if in_doubt_minor(account.payouts):
+        return _("ask a manager: a bank payout of wristband {number} is being checked")
+    if paid_out_minor(account.payouts):
+        return _("the balance of wristband {number} has been paid out to a bank account or donated")
+    if outgoing_reissues(account):
+        return _("the balance of wristband {number} has already been moved to another one")
+    return _("wristband {number} has no balance to move")
 
 
 def _refuse_if_moved_twice(device: Device, card: bytes) -> None:
@@ -160,15 +208,7 @@ async def _statement(device: Device, card: bytes, sighted: Sequence[bytes]) -> A
     records = [*sighted, *(replaced - set(map(record_after_reissue, replaced)))]
     for tap in missing_writes(device.cards, card):
         records += records_read(await device.read_entry(tap.log_id, tap.seq), tap)
-    return account_statement(device.cards, card, [_witness(device, data) for data in records])
-
-
-def _witness(device: Device, sealed: bytes) -> WitnessedRecord:
-    """Verify a record. A revoked device's signature counts as none, so that it cannot vouch for a top-up."""
-    signer = device.devices.sealer(sealed)
-    if signer is None or signer.serial in device.views.trust.revocations:
-        return WitnessedRecord(sealed, None)
-    return WitnessedRecord(sealed, signer.log_key)
+    return account_statement(device.cards, card, [witness_record(device.views, data) for data in records])
 
 
 def _missing_text(device: Device, statement: AccountStatement) -> str:

@@ -24,6 +24,8 @@ class RegisterReply:
     fields: dict[str, Json] = field(default_factory=dict)
     followed_by: RegisterReply | None = None
     """A further event for the console. Screens keep this reply's panel."""
+    secret: str = field(default="", repr=False)
+    """Text that the console adds only on a terminal, because any other output may be a log."""
 
 
 def notice_reply(event: str, title: str, text: str, **fields: Json) -> RegisterReply:

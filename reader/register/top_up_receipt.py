@@ -1,4 +1,4 @@
-"""The receipt for a register's last top-up, which gives the guest the wristband's number.
+"""The receipt for a register's last top-up, which gives the guest the wristband's number and access code.
 
 A top-up is not a sale: its receipt has no number and no VAT, and printing it records nothing.
 """
@@ -20,6 +20,7 @@ from reader.display.panel_parts import Light, Panel
 from reader.orders.local_time import format_local_time
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.payments.table import HANDLERS
+from reader.register.access_codes import GuestAccess, guest_access
 from reader.register.drawer import RegisterError
 from reader.register.escpos import PAPER_COLUMNS, encode_report, transliterate
 from reader.register.last_top_up import find_last_top_up
@@ -29,6 +30,7 @@ from reader.register.receipt import ReceiptRow, Translate, wrap_row
 from reader.register.receipt_issuer import letterhead
 from reader.register.reply import SHEET_S, RegisterReply
 
+_CODE: Final = _("Access code {code}")
 _PRINT_OFFER: Final = (_("Print"), "print topup")
 
 
@@ -63,26 +65,38 @@ class TopUpReceipts:
         if (last := await scan_own_entries(self._device, find_last_top_up)) is None:
             raise RegisterError(_("no top-up has been made at this register yet"))
         top_up, number = last.top_up, wristband_number(last.top_up.record.card)
-        lines = self._lines(top_up, translate)
+        access = self._access(top_up)
+        lines = [*self._lines(top_up, translate), *_access_lines(access, translate)]
         if prints:
             if self._print_queue is None:
                 raise RegisterError(_("no printer is set up here: the guest can scan the receipt on the screen"))
-            paper = encode_report(map(ReceiptRow, _wrap([(transliterate(text), amount) for text, amount in lines])))
+            rows = map(ReceiptRow, _wrap([(transliterate(text), amount) for text, amount in lines]))
+            paper = encode_report(rows, "" if access is None else access.link)
             self._print_queue.print(ReportJob(paper, screen, _failure_reply))
         status = _("Printing.") if prints else ""
         # The QR code leaves out the letterhead, which could make it too dense for a small display.
         code = "\n".join(f"{text} {amount}".rstrip() for text, amount in self._body(top_up, translate))
+        caption = _("Wristband {number}").format(number=number) if access is None else access.caption
+        if access is not None:
+            code = "\n".join([code, translate(_CODE.format(code=access.code)), *([access.link] if access.page else [])])
         panel = Panel(
             Light.PLAIN,
             _("TOP-UP RECEIPT"),
             attendee=_("Scan the code for your receipt."),
-            staff=status or _("Wristband {number}").format(number=number),
+            staff=status or caption,
             offers=() if self._print_queue is None else (_PRINT_OFFER,),
             qr=qr_svg(code, error="l"),
         )
         text = "\n".join(_wrap(self._lines(top_up, str)))
         fields: dict[str, Json] = {"wristband": number, "amount_minor": top_up.amount_minor, "text": text}
-        return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields)
+        secret = "" if access is None else access.caption
+        return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields, secret=secret)
+
+    def _access(self, top_up: RecordedTopUp) -> GuestAccess | None:
+        try:
+            return guest_access(self._device, top_up.record.card)
+        except RegisterError:
+            return None  # The guest still needs a receipt.
 
     def _lines(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:
         return [*((text, "") for text in letterhead(self._device, translate) if text), *self._body(top_up, translate)]
@@ -90,6 +104,14 @@ class TopUpReceipts:
     def _body(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:
         origin = self._device.certificate.name, format_local_time(top_up.time_ms)
         return [*((text, "") for text in origin), *receipt_lines(top_up, self._currency(), translate)]
+
+
+def _access_lines(access: GuestAccess | None, translate: Translate) -> list[tuple[str, str]]:
+    if access is None:
+        return []
+    page = [_("See and claim your balance at:"), access.page] if access.page else []
+    texts = [_CODE.format(code=access.code), _("Keep it secret: anyone with this code can claim your balance."), *page]
+    return [(translate(text), "") for text in texts]
 
 
 def _wrap(lines: list[tuple[str, str]]) -> list[str]:

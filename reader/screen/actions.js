@@ -19,7 +19,7 @@ export function cardActions(app) {
   if (can("served")) return { buttons: [command(TEXTS.done, "served", true)] };
   if (state.qr && !app.isDismissed) return { buttons: [...state.offers.map((offer) => command(...offer)), button(TEXTS.done, () => app.dismiss())] };
   if (can("cancel") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
-  if (state.light === "amber" && state.offers.length === 1) return { buttons: [command(...state.offers[0], true)] };
+  if (state.offers.length === 1 && !state.sheet && !state.qr) return { buttons: [command(...state.offers[0], state.light !== "plain")] };
   const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms) ? [command(TEXTS.receipt, "receipt topup"), button(TEXTS.takeBack, () => voidTopUp(app))]
     : can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
   const [unpaid] = app.orders.unpaid;

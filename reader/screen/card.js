@@ -29,10 +29,10 @@ const keepTogether = (text) => text
   .replace(/(^| )(\d+) (?=\p{L})/gu, "$1$2\u00a0")
   .replace(/(\p{L}) (?=\d+[.,]\d+\b)/gu, "$1\u00a0");
 
-// Set a text in which a wristband's number does not break at its hyphen.
+// Set a text in which a wristband's number or access code does not break at its hyphen.
 function setSentence(element, text) {
   if (element.textContent === text) return;
-  const parts = text.split(/\b([0-9a-f]{4}-[0-9a-f]{4})\b/);
+  const parts = text.split(/\b([0-9a-f]{4}-[0-9a-f]{4}|[0-9A-Z]{5}-[0-9A-Z]{5})\b/);
   element.replaceChildren(...parts.map((part, index) => (index % 2 ? createElement("span", { className: "number", textContent: part }) : part)));
 }
 

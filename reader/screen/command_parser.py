@@ -13,6 +13,7 @@ from mesh.entries.adjustment import CreditReason
 from mesh.errors import LocalError
 from mesh.messages import _
 from mesh.views.lists.catalogue import CatalogueView
+from reader.messages import without_secrets
 from reader.orders.pricing import parse_order
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND
@@ -81,7 +82,9 @@ def parse_command(
             for handler in HANDLERS.values():
                 if (payment := handler.parse(words, partial(_parse_amount, currency=currency))) is not None:
                     return payment
-            raise LocalError(_("unknown command {line}: type 'help' for a list").format(line=repr(line)))
+            raise LocalError(
+                _("unknown command {line}: type 'help' for a list").format(line=repr(without_secrets(line)))
+            )
 
 
 def _parse_amount(typed: list[str], currency: Currency, *, allow_zero: bool = False) -> int:

@@ -5,6 +5,7 @@ import { TEXTS } from "./texts.js";
 
 const DIGITS_MAX = 9, PIN_MAX = 12, NUMBER_DIGITS = 8, NUMBER_DIGITS_MAX = 16; // NUMBER_*: a wristband number.
 const VOUCHER_DIGITS = 20, QUANTITY_DIGITS = 3;
+const CODE_CHARS = 10, CODE_LETTERS = "ABCDEFGHJKMNPQRSTVWXYZ"; // An access code.
 const KEYS = [..."123456789"];
 
 // Handle button presses on pointer down or, with `late`, on click, which lets the user slide off to cancel.
@@ -59,6 +60,12 @@ const KINDS = {
     show: (typed) => typed.replace(/(.{4})(?=.)/g, "$1-"),
     value: (typed) => typed.replace(/(.{4})(?=.)/g, "$1-"),
     isComplete: (typed) => typed.length >= NUMBER_DIGITS,
+  },
+  code: {
+    press: (typed, key) => (key === "." ? typed : typed + key).slice(0, CODE_CHARS),
+    show: (typed) => typed.replace(/(.{5})(?=.)/, "$1-"),
+    value: (typed) => typed,
+    isComplete: (typed) => typed.length === CODE_CHARS,
   },
   voucher: {
     press: (typed, key) => (typed + key).slice(0, VOUCHER_DIGITS),
@@ -161,7 +168,8 @@ export class Desk {
   drawKeypad(kind) {
     const letters = kind === "wristband" ? [..."abcdef"] : [];
     const point = kind && kind !== "amount" ? "" : this.decimals ? "." : "00";
-    const keys = [...KEYS, ...letters, point, "0", "⌫"];
+    const keys = kind === "code" ? ["0", ...KEYS, ...CODE_LETTERS, "⌫"] : [...KEYS, ...letters, point, "0", "⌫"];
+    query(".keypad").classList.toggle("alphabet", kind === "code");
     query(".keypad").classList.toggle("letters", letters.length > 0);
     query(".keypad").replaceChildren(...keys.map((key) => createElement("button", {
       type: "button", textContent: key, disabled: !key, ariaLabel: key === "⌫" ? TEXTS.delete : null, dataset: { key },

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol
+from typing import Final, Protocol
+
+import click
 
 from mesh.commands.node import emit_status
 from mesh.core.currency import Currency
@@ -18,6 +21,9 @@ from reader.tap.machine import TapState
 from reader.tap.phases import Armed
 from reader.tap.state import waiting_notice
 from reader.tap.venue_views import VenueViews
+
+PRESENT_S: Final = 30
+"""How long after a tap its guest is taken to be at the counter."""
 
 
 class StaffDisplay(Display, Protocol):
@@ -58,6 +64,7 @@ class LineDisplay:
         self._program, self._venue, self._abilities = program, venue, abilities
         self._now_us = program.device.surroundings.monotonic_us
         self._shown_us = 0
+        self._shown: Screen | None = None
         self.last_seen: Balance | Red | None = None
         """The latest balance or decline, to which `correct` and a bare `reissue` refer."""
 
@@ -65,8 +72,13 @@ class LineDisplay:
     def currency(self) -> Currency:
         return self._venue.currency
 
+    @property
+    def just_shown(self) -> Screen | None:
+        """The checkout's latest screen, unless it is so old that its guest may have left."""
+        return self._shown if self._now_us() - self._shown_us <= PRESENT_S * 1_000_000 else None
+
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
-        self._shown_us = self._now_us()
+        self._shown, self._shown_us = screen, self._now_us()
         if isinstance(screen, Balance | Red):
             self.last_seen = screen
         elif isinstance(screen, Green) and isinstance(self.last_seen, Red):
@@ -109,6 +121,9 @@ class LineDisplay:
 
     def show_reply(self, reply: RegisterReply) -> None:
         self._program.emit(reply.event, reply.text, **reply.fields)
+        output = self._program.output
+        if reply.secret and not (output.as_json or output.use_stderr) and sys.stdout.isatty():
+            click.echo(reply.secret)
         if reply.followed_by is not None:
             self.show_reply(reply.followed_by)
 

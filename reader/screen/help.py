@@ -13,7 +13,11 @@ def checkout_help(abilities: Abilities) -> list[str]:
     usual, rare = command_examples(order_choices(abilities))
     if abilities.can_tap(Operation.PAYOUT):
         rare += ["void topup", "correct topup 20.00"]
-    return _rows([*usual, "cancel", "void"], rare, ["status", "open", "close", "quit"])
+    return _rows(
+        [*usual, "cancel", "void", *(["code"] if abilities.has_antenna else [])],
+        rare,
+        ["status", "open", "close", "quit"],
+    )
 
 
 def register_help(abilities: Abilities, *, has_prices: bool, has_staff: bool, has_printer: bool) -> list[str]:

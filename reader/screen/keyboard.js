@@ -35,6 +35,7 @@ export function watchKeyboard(app) {
     const types = desk.side?.name === "pad" || (!desk.isOpen && !app.hasPrices);
     if (types && /^[0-9.,]$/.test(key)) type(key.replace(",", "."));
     else if (types && desk.side?.is === "wristband" && /^[a-f]$/i.test(key)) type(key.toLowerCase());
+    else if (types && desk.side?.is === "code" && /^[a-z]$/i.test(key)) type(key.toUpperCase());
     else if (types && key === "Backspace") type("⌫");
     else if (key === "Escape" && desk.isOpen) desk.leave();
     else if (key === "Escape" && app.isOwn && app.state.choices.includes("cancel")) app.do("cancel");

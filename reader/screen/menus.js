@@ -119,6 +119,16 @@ export function voidTopUp(app) {
   ], { wide: true });
 }
 
+// Complete a `reissue` command with the guest's access code, or with a manager's PIN.
+export function askForProof(app, command) {
+  const { desk } = app, labels = TEXTS.proof;
+  const ask = (title, kind, word) => () => desk.ask(title, kind, TEXTS.ok, (value) => submitOrder(app, TEXTS.wristbands.reissue, `${command} ${word} ${value}`));
+  desk.menu(labels.title, () => [
+    { name: labels.enter, act: ask(labels.code, "code", "code") },
+    { name: labels.override, act: ask(labels.pin, "pin", "override") },
+  ], { wide: true });
+}
+
 // Take deposit items back at a register that shows a keypad instead of products, such as a till.
 export function returnDeposit(app) {
   if (app.about.needs_sign_in) return signIn(app);

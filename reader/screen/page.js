@@ -5,7 +5,7 @@ import { Closing } from "./closing.js";
 import { Desk, onButton } from "./desk.js";
 import { cardFace } from "./faces.js";
 import { watchKeyboard } from "./keyboard.js";
-import { confirmTopUp, signIn } from "./menus.js";
+import { askForProof, confirmTopUp, signIn } from "./menus.js";
 import { money, setDecimals, toMinor } from "./money.js";
 import { Order, Prices } from "./order.js";
 import { Orders } from "./orders.js";
@@ -222,6 +222,7 @@ class App {
   // -- Paying --
 
   do(command) {
+    if (this.about.reissue_needs_code && /^reissue \S+( not \d+)?$/.test(command)) return askForProof(this, command);
     this.wire.do(command);
     this.submenu = "";
   }

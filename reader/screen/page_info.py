@@ -90,6 +90,7 @@ class PageInfo:
             left=self._low_stock,
             catch_up_percent=None if backlog is None else backlog.percent,
             clock_is_wrong=self._register.clock.fault() is not None,
+            reissue_needs_code=config is not None and config.reissue_needs_code,
             large_top_up_minor=None if config is None else config.large_top_up_minor,
         )
 

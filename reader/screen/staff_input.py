@@ -20,6 +20,7 @@ from reader.orders.pricing import at_current_prices, price_open_amount
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
+from reader.register import access_codes
 from reader.register.commands import Register
 from reader.register.drawer import RegisterError
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
@@ -79,12 +80,15 @@ class StaffInput:
         await self._register.cashiers.sign_out_removed()
         if normalise_command(line) == CLOCK_WAS_WRONG:
             return self._fiscal.clock_was_wrong()
+        if normalise_command(line) in access_codes.COMMANDS:
+            await self._until_processed()
+            return access_codes.show_access_code(self._device, self._lines.just_shown)
         if normalise_command(line) == SAME_AGAIN:
             line = self._last_order(origin.screen)
         result = await self._run_register_command(normalise_command(line), origin.screen)
         if isinstance(result, RegisterReply):
             return result
-        command = result or await self._parse(line)
+        command = result or await self._parse(line, origin.screen)
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command, origin.screen)) is not None:
             raise RegisterError(obstacle)
         if isinstance(command, VoidLastSale):
@@ -146,14 +150,15 @@ class StaffInput:
         await self._until_processed()
         return await self._night.execute(line, screen)
 
-    async def _parse(self, line: str) -> Command:
+    async def _parse(self, line: str, screen: str) -> Command:
         device, last, sighted = self._device, self._lines.last_seen, self._register.sightings.of
         try:
             if (corrected_minor := parse_correction(line, self._lines.currency)) is not None:
                 return await self._correct_top_up(corrected_minor)
             if is_account_command(normalise_command(line)):
                 self._require_tap(Operation.REISSUE)  # First, because parsing may record a reimbursement.
-            order = await parse_account_command(normalise_command(line), device, last, sighted)
+            signer = partial(self._register.cashiers.signer, screen)
+            order = await parse_account_command(normalise_command(line), device, last, sighted, signer)
             currency, prices = self._lines.currency, device.views.catalogue
             minute = self._register.clock.pricing_minute()
             command = order or parse_command(line, currency, prices, minute, is_fiscal=self._is_fiscal)

@@ -66,6 +66,13 @@ export const TEXTS = {
     change: _("Change amount"),
     confirm: (amount) => _("Yes, top up {amount}", { amount }),
   },
+  proof: {
+    title: _("Ask the guest for the wristband's access code"),
+    enter: _("Enter access code"),
+    code: _("Access code"),
+    override: _("Manager override"),
+    pin: _("Manager's PIN"),
+  },
   voidTopUp: { title: _("Void or correct top-up"), all: _("Void last top-up"), correct: _("Correct the amount"), ask: _("Correct amount of the last top-up") },
   credit: {
     ask: _("Reason for the credit"),

@@ -89,6 +89,7 @@ from mesh.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType,
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.receipt_print import PrintBody, decode_print
 from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
+from mesh.entries.reissue_override import ReissueOverride, decode_reissue_override
 from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
 from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
 from mesh.entries.stock import Delivery, decode_delivery
@@ -327,6 +328,11 @@ PLAIN: Final = {
         lambda data: decode_card_refund(data).encode(),
         tuple(CardRefund(bytes(16), state, 3000, 7, b"77").encode() for state in RefundState),
         bytes_max=64,
+    ),
+    "reissue override": Target(
+        lambda data: decode_reissue_override(data).encode(),
+        (ReissueOverride(bytes(8), 3000, 7).encode(),),
+        bytes_max=48,
     ),
     "top-up credit": Target(
         lambda data: decode_top_up_credit(data).encode(),

@@ -26,6 +26,7 @@ from mesh.entries.card_refund import CardRefund, RefundState
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.confirmation import encode_confirmation
 from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.reissue_override import ReissueOverride
 from mesh.entries.supplement import Supplement
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
@@ -166,6 +167,13 @@ def chip_keys():
     return [as_history(VENUE, [LogWriter(TILL), office])]
 
 
+def reissue_overrides():
+    """Return a till's log with a manager's override."""
+    till = LogWriter(TILL)
+    till.append(Kind.REISSUE_OVERRIDE, ReissueOverride(bytes(8), 3000, 7).encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), till])]
+
+
 def card_refunds():
     """Return a till's refund to a card that was made, and one that is still due."""
     till = LogWriter(TILL)
@@ -200,6 +208,7 @@ SOURCES = (
     incidents,
     adjustments,
     card_refunds,
+    reissue_overrides,
     chip_keys,
     bank_payouts,
     traders,

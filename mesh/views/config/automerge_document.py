@@ -40,6 +40,7 @@ from mesh.limits import (
     ZONE_CHARS_MAX,
     ZONES_MAX,
 )
+from mesh.views.config.override_pin import STORED_PIN_BYTES
 
 EVENT_BYTES: Final = 4
 CARD_ID_KEY_BYTES: Final = 16
@@ -92,6 +93,7 @@ class ConfigFields:
     courier_zones: tuple[tuple[str, int], ...] = ()
     confirm_top_up_minor: int | None = None
     guest_page: str | None = None
+    override_pin: bytes | None = None
     chip_key_ids: bytes | None = None
     keyed_wristbands: int | None = None
     keyed_only: int | None = None
@@ -127,6 +129,7 @@ class ConfigEdit:
     """Zones with their new courier intervals in minutes; 0 for a zone that couriers no longer serve."""
     confirm_top_up_minor: int | None = None
     guest_page: str | None = None
+    override_pin: bytes | None = None
     chip_key_ids: bytes | None = None
     keyed_wristbands: int | None = None
     keyed_only: int | None = None
@@ -178,6 +181,7 @@ _FIELDS: Final[dict[str, _Field]] = {
     **dict.fromkeys(("seller_name", "seller_address", "siret", "vat_number"), _Field(ScalarType.Str, is_seller_text)),
     "confirm_top_up_minor": _int_field(0, AMOUNT_MINOR_MAX),
     "guest_page": _Field(ScalarType.Str, _is_page_address),
+    "override_pin": _Field(ScalarType.Bytes, lambda value: value == b"" or is_bytes_of(value, STORED_PIN_BYTES)),
     "chip_key_ids": _bytes_field(len(KEY_NUMBERS) * KEY_ID_BYTES),
     **dict.fromkeys(("keyed_wristbands", "keyed_only", "keyed_in_bulk"), _int_field(0, 1)),
     **dict.fromkeys(("key_generation_sent", "key_generation"), _int_field(FIRST_GENERATION, LAST_GENERATION)),

@@ -72,6 +72,8 @@ class VenueConfig:
     """The stated :attr:`large_top_up_minor`, or None for the default. Earlier releases ignore it."""
     guest_page: str | None = None
     """The guest page's public address; None or empty if there is none. Earlier releases ignore it."""
+    override_pin: bytes | None = None
+    """See :mod:`mesh.views.config.override_pin`. None or empty unless a reissue needs an access code."""
     chip_key_ids: bytes | None = None
     keyed_wristbands: int | None = None
     keyed_only: int | None = None
@@ -84,6 +86,10 @@ class VenueConfig:
     def has_access_codes(self) -> bool:
         """False for older events, whose wristband MAC key is absent or known to every device, even to couriers."""
         return self.card_key_id is not None
+
+    @property
+    def reissue_needs_code(self) -> bool:
+        return bool(self.override_pin)
 
     @property
     def large_top_up_minor(self) -> int:

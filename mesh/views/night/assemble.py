@@ -19,6 +19,7 @@ from mesh.views.night.money import money_section
 from mesh.views.night.nights import current_night, find_nights
 from mesh.views.night.presence import presence_section
 from mesh.views.night.presence_problems import STALE_CODES, presence_problems
+from mesh.views.night.reissue_overrides import reissue_override_problems
 from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import (
     DeviceState,
@@ -79,6 +80,7 @@ def night_report(
         *unsettled_problems(bars),
         *(problem for problem in money.problems if not (is_routine_gap and problem.code == "missing_taps")),
         *card_refund_problems(views, wording),
+        *reissue_override_problems(holdings, nights, number, wording),
         *backlog_problems,
         *verdict.problems(wording, remedies),
     ]

@@ -220,7 +220,8 @@ def test_german_example_covers_common_operations():
     bar.void_last()
     bar.hold(chip)
     for text in shown_by([bar]):
-        assert not text or german_texts().translate(text) != text, text
+        is_newer = text == "Access code"  # The example is the unchanged file of a release without access codes.
+        assert not text or is_newer or german_texts().translate(text) != text, text
 
 
 @pytest.mark.parametrize(

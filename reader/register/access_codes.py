@@ -1,0 +1,112 @@
+"""A wristband's access code at the register: showing it on request, and checking it before a replacement.
+
+The code is a password for the balance, so it is never part of a reply's `text` or `fields`, which are logged.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final, NamedTuple
+
+from mesh.core.access_code import access_code, access_link, derive_access_key, is_access_code
+from mesh.messages import _, sentences, with_full_stop
+from mesh.shell.devices.device import Device
+from mesh.views.config.override_pin import is_override_pin
+from mesh.views.wristbands.number import wristband_number
+from mesh.web.qr import qr_svg, qr_text
+from reader.display.panel_parts import Light, Panel
+from reader.register.drawer import RegisterError
+from reader.register.reply import SHEET_S, RegisterReply
+from reader.tap.events import Balance, Red, Screen
+from reader.wristbands.authorisation import DeclineReason
+
+COMMANDS: Final = frozenset({"code", "access code"})
+
+
+class GuestAccess(NamedTuple):
+    """What a guest needs for the guest page."""
+
+    number: str
+    code: str
+    link: str
+    """The text of the QR code."""
+    page: str
+    """The guest page's address, or an empty string."""
+
+    @property
+    def caption(self) -> str:
+        return _("Wristband {number}, access code {code}").format(number=self.number, code=self.code)
+
+
+class Proof(NamedTuple):
+    """What staff have entered to show that a wristband is the guest's."""
+
+    code: str = ""
+    manager_pin: str = ""
+
+
+def guest_access(device: Device, card: bytes) -> GuestAccess:
+    """Derive a wristband's access code, or raise `RegisterError` if this device cannot."""
+    key, config = _access_key(device), device.venue.document()
+    page = "" if config is None else config.guest_page or ""
+    return GuestAccess(wristband_number(card), access_code(key, card), access_link(page, key, card), page)
+
+
+def _access_key(device: Device) -> bytes:
+    config = device.venue.document()
+    if config is not None and not config.has_access_codes:
+        raise RegisterError(_("this event has no access codes, because an older version created it. Ask at the office"))
+    if config is None or (card_mac_key := device.views.card_mac_key(config)) is None:
+        raise RegisterError(_("connect this reader to another device: it has not received the key for access codes"))
+    return derive_access_key(card_mac_key)
+
+
+def show_access_code(device: Device, shown: Screen | None) -> RegisterReply:
+    """Show the code of the wristband whose balance is on the screen. A blank or suspect wristband gets none."""
+    _access_key(device)
+    if device.certificate.serial in device.trust.revocations:
+        raise RegisterError(_("this device is revoked"))
+    match shown:
+        case Balance(card=card, account=account) if account.signed_record:
+            access = guest_access(device, card)
+        case Red(card=card, basket=None, refusal=refusal) if refusal.reason is DeclineReason.PAID_OUT:
+            access = guest_access(device, card)
+        case Balance():
+            raise RegisterError(_("this wristband has no access code yet: top it up first"))
+        case Red(basket=None):
+            raise RegisterError(_("send the guest to the office: the code of a declined wristband is not shown"))
+        case _:
+            raise RegisterError(_("tap the wristband without an order first, then ask for its access code"))
+    advice = _("Photograph this code, and keep it secret.")
+    staff = sentences(with_full_stop(access.caption), advice)
+    panel = Panel(Light.PLAIN, _("ACCESS CODE"), attendee=advice, staff=staff, qr=qr_svg(access.link))
+    text = f"The access code of wristband {access.number} is shown on the screen or terminal, and is not logged."
+    secret = f"{qr_text(access.link)}{access.caption}"
+    return RegisterReply("access_code", text, panel, SHEET_S, {"wristband": access.number}, secret=secret)
+
+
+async def check_proof(device: Device, card: bytes, proof: Proof) -> bool:
+    """Raise `RegisterError` unless the wristband may be replaced. Return True if only a manager's PIN allows it.
+
+    A code that is given is checked even where the venue does not require one.
+    """
+    config, number = device.venue.document(), wristband_number(card)
+    if proof.code:
+        if not is_access_code(_access_key(device), card, proof.code):
+            raise RegisterError(
+                _("check the access code: it is wrong for wristband {number}. Nothing was changed").format(
+                    number=number
+                )
+            )
+        return False
+    if config is None or not config.reissue_needs_code:
+        return False
+    if not proof.manager_pin:
+        text = _(
+            "ask the guest for the access code, and type 'reissue {number} code' and the code. Without it, a manager "
+            "can type 'reissue {number} override' and the manager's PIN. Nothing was changed"
+        )
+        raise RegisterError(text.format(number=number))
+    if not await device.surroundings.in_thread(partial(is_override_pin, config.override_pin or b"", proof.manager_pin)):
+        raise RegisterError(_("wrong manager's PIN. Nothing was changed"))
+    return True

@@ -1,0 +1,85 @@
+"""Real programs without a network: a bar and a till show one access code, which a replacement then needs."""
+
+import json
+import re
+import subprocess
+
+import pytest
+
+from mesh.core.access_code import parse_credentials
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.inspected_screen import Gallery, InspectedScreen
+from tests.support.browser.touch_screen import Fingers
+from tests.support.hardware.network_printer import NetworkPrinter
+from tests.support.processes.commands import TAPMESH, VENUE
+from tests.support.processes.deployment import Reader, create_office, enrol
+from tests.support.processes.programs import run, run_ok
+
+pytestmark = pytest.mark.full
+PAGE = "https://balance.example.org/"
+
+
+def scan(staff, zbarimg, picture):
+    staff.inspect()
+    staff.page.picture(picture)
+    return subprocess.check_output([zbarimg, "--quiet", "--raw", "--nodbus", picture], text=True).strip()
+
+
+def replace_wristband(staff, number, *proof):
+    Fingers(staff.page).touch("More", "Wristbands", "Replace wristband", *number.replace("-", ""), "OK", *proof)
+    staff.touch("OK")
+
+
+def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, require_program):
+    office = create_office(tmp_path / "event")
+    output = run_ok(VENUE, "edit", "--venue", office, "--guest-page", PAGE, "--reissue-code")
+    (pin,) = re.findall(r"its code: (\d{8})", output)
+    directory, printer = enrol(office, "Entrance", "till"), NetworkPrinter(stack)
+    till, bar = Reader(directory, stack), Reader(enrol(office, "Bar", "reader"), stack)
+    till.start("--screen=0", printer.option)
+    browser, gallery = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile")), Gallery(None)
+    camera = require_program("zbarimg"), tmp_path / "screen.png"
+    staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
+
+    number = till.tap("topup 20")["wristband"]
+    staff.reads("TOPPED UP")
+    staff.choose("Receipt")
+    staff.reads("access code")
+    receipt = scan(staff, *camera)
+    (code,), link = re.findall(r"Access code (\S+)", receipt), receipt.splitlines()[-1]
+    assert link.startswith(f"{PAGE}#{number.replace('-', '')}") and parse_credentials(link)[1] == code.replace("-", "")
+    staff.choose("Print")
+    assert link in printer.paper(f"Access code {code}")
+
+    staff.choose("Done")
+    assert "tap the wristband without an order first" in till.request("code", "refused")["reason"]
+    assert "ask the guest for the access code" in till.request(f"reissue {number}", "refused")["reason"]
+    assert "unknown command" in till.request(f"reisue {number} code {code}", "refused")["reason"]
+    staff.reads("Unknown command")
+    replace_wristband(staff, number, "Enter access code", *code.replace("-", ""))
+    staff.sees("plain", "BALANCE TRANSFER")
+    till.present("second")
+    second = till.program.until("green")["wristband"]
+    till.remove_wristband()
+    staff.reads("READY TO USE")
+    replace_wristband(staff, second, "Manager override", *pin)
+    staff.sees("plain", "BALANCE TRANSFER")
+    till.present("third")
+    assert till.program.until("green")["balance_minor"] == 2000
+
+    # The bar has not heard of the replacement.
+    bar.start("--screen=0")
+    at_bar = InspectedScreen(browser.open(bar.program.first("screen")["address"], 800, 480), gallery)
+    bar.present()
+    at_bar.sees("plain", "BALANCE")
+    assert code not in at_bar.text("body")
+    at_bar.choose("Access code")
+    at_bar.reads(f"Wristband {number}, access code {code}")
+    assert scan(at_bar, *camera) == link
+
+    report = run(TAPMESH, "night", "show", "--dir", directory, "--json")
+    (problem,) = (one for one in json.loads(report.stdout)["problems"] if one["code"] == "reissue_override")
+    assert f"{second} (EUR 20.00" in problem["text"] and number not in problem["text"]
+    logged = json.dumps([till.program.seen, bar.program.seen]).upper()
+    assert not any(secret in logged for secret in (code, code.replace("-", ""), pin))
+    assert not {name: problems for name, problems in gallery.problems.items() if problems}

@@ -1,0 +1,91 @@
+"""Who gets to see an access code, and what a replacement needs if the venue requires one."""
+
+import random
+from contextlib import asynccontextmanager
+
+import pytest
+
+from mesh.core.access_code import access_code, derive_access_key
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.errors import LocalError
+from mesh.shell.devices.device import open_device
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.views.config.override_pin import new_override_pin
+from mesh.views.wristbands.number import wristband_number
+from reader.register.access_codes import show_access_code
+from reader.register.reissue import parse_account_command
+from reader.tap.events import Balance, Red
+from reader.wristbands.authorisation import DeclineReason, TapRefusal
+from reader.wristbands.statement import MiniStatement
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter, Venue, Wristband
+
+MAC_KEY = b"m" * 16
+PIN, STORED_PIN = new_override_pin(random.Random(1).randbytes)
+
+
+@asynccontextmanager
+async def open_till(directory, card_key_id=bytes(16), override_pin=STORED_PIN):
+    """Yield a till, a wristband with 20.00, and its access code."""
+    venue = Venue()
+    till, office = venue.device("Entrance", Role.TILL), LogWriter(venue.device("Office", Role.MANAGER), Lane.CONTROL)
+    settings = {"card_key_id": card_key_id, "override_pin": override_pin}
+    fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, venue.root.venue_id[:4], bytes(16), **settings)
+    office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
+    other, band = LogWriter(venue.device("Gate", Role.TILL)), Wristband(venue, 1)
+    band.issue(other, 2000)
+    store_logs(till.write_directory(directory / "till"), office, other)
+    async with open_device(directory / "till") as device:
+        device.views.card_mac_key = lambda config: MAC_KEY
+        yield device, band, access_code(derive_access_key(MAC_KEY), band.card)
+
+
+def balance_of(band):
+    return Balance(band.card, 1, band.balance, MiniStatement(signed_record=band.sealed))
+
+
+async def test_only_a_valid_wristband_that_was_just_tapped_shows_its_code(tmp_path):
+    async with open_till(tmp_path) as (device, band, code):
+        reply = show_access_code(device, balance_of(band))
+        assert code in reply.panel.staff and code in reply.secret and code not in f"{reply.text}{reply.fields}"
+        paid_out = Red(band.card, None, TapRefusal(DeclineReason.PAID_OUT, ""))
+        assert show_access_code(device, paid_out) == reply
+        copy = Red(band.card, None, TapRefusal(DeclineReason.COPY, ""))
+        for shown, reason in ((None, "tap the wristband"), (Balance(band.card, 0, 0), "top it up"), (copy, "declined")):
+            with pytest.raises(LocalError, match=reason):
+                show_access_code(device, shown)
+        device.views.card_mac_key = lambda config: None
+        with pytest.raises(LocalError, match="has not received the key"):
+            show_access_code(device, balance_of(band))
+
+
+async def test_older_event_has_no_codes_and_replaces_by_number(tmp_path):
+    async with open_till(tmp_path, None, None) as (device, band, _code):
+        with pytest.raises(LocalError, match="this event has no access codes"):
+            show_access_code(device, balance_of(band))
+        order = await parse_account_command(f"reissue {wristband_number(band.card)}", device, None)
+        assert order.amount_minor == 2000
+
+
+async def test_replacement_needs_the_code_or_a_recorded_override(tmp_path):
+    async with open_till(tmp_path) as (device, band, code):
+        number, overrides = wristband_number(band.card), device.views.reissue_overrides
+        for words, reason in (
+            ("", "ask the guest"),
+            ("code", "ask the guest"),
+            ("not 1", "ask the guest"),
+            ("code 00000-00000", "is wrong"),
+            (f"code {PIN}", "is wrong"),
+            (code[:-1], "check the wristband number and"),
+            ("override 1234", "wrong manager's PIN"),
+        ):
+            with pytest.raises(LocalError, match=reason) as refusal:
+                await parse_account_command(f"reissue {number} {words}", device, None)
+            assert code[:5] not in str(refusal.value).upper()
+        scanned = f"https://example.org/#{band.card.hex()}-{code}"
+        for words in (f"{number} code {code.replace('-', ' ')}", f"{number} {code}", scanned):
+            assert (await parse_account_command(f"reissue {words}", device, None)).amount_minor == 2000
+        assert not overrides.all()
+        await parse_account_command(f"reissue {number} override {PIN}", device, None, signer=lambda: 7)
+        ((*_, override),) = overrides.all()
+        assert (override.wristband, override.amount_minor, override.cashier) == (band.card, 2000, 7)
