@@ -128,6 +128,7 @@ OPEN_INTENTS_MAX: Final = 1024
 """Unresolved taps of one reader: wristbands that were pulled away and never came back."""
 UNFINISHED_PER_END_MAX: Final = 512
 """Unresolved taps per END entry. A reader may write several entries at shutdown."""
+CLAIM_LIST_BYTES_MAX: Final = 8 * 1024 * 1024
 TABLE_ROWS_MAX: Final = 20_000
 """Non-empty rows in a list's CSV file or worksheet, including those that are skipped."""
 TABLE_COLUMNS_MAX: Final = 1024

@@ -118,6 +118,10 @@ class SettlementClient:
         """Fetch the service's epoch and the heads of its logs."""
         return settlement_api.decode_heads((await self._request("GET", "/v1/heads")).body)
 
+    async def manager_heads(self) -> settlement_api.HeadsResponse:
+        """Fetch the heads of the managers' control logs. Older services cause `UpstreamRefused`."""
+        return settlement_api.decode_heads((await self._request("GET", "/v1/manager-heads")).body)
+
     async def post_runs(self, runs: Sequence[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         """Upload batches of entries, and return their results once the service has committed them."""
         response = await self._request("POST", "/v1/runs", settlement_api.encode_upload(runs))

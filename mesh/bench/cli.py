@@ -202,6 +202,35 @@ def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...],
         click.echo(line)
 
 
+@bench.command()
+@click.option(
+    "--claims", default=40_000, show_default=True, type=click.IntRange(100, 400_000), help="Number of claims."
+)
+@click.option(
+    "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
+)
+@click.option(
+    "--keep",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Keep the generated festival in this directory, or reuse that of 'bench festival --keep'.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def payouts(claims: int, readers: int, keep: Path | None, *, as_json: bool) -> None:
+    """Import, sign and export a payout run after a festival with ten sales per claim.
+
+    Runs the real office commands, gateway and settlement service on loopback. Linux only.
+    """
+    from mesh.bench.festival.payouts import measure_payouts  # noqa: PLC0415 - like `festival`
+
+    with exit_on_error():
+        result = measure_payouts(claims, readers, keep, _report_progress)
+    if as_json:
+        click.echo(json.dumps(result))
+        return
+    for name, usage in result["commands"].items():
+        click.echo(f"payouts {name}: {usage['cpu_s']:.1f} CPU s, {usage['wall_s']:.1f} s, {usage['peak_mb']} MB")
+
+
 def _report_progress(text: str) -> None:
     click.echo(text, err=True)
 

@@ -19,6 +19,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "stock": "Record deliveries to bars.",
         "cases": "Find a wristband; inspect and resolve double spends.",
         "traders": "Assign bars to traders, record payments, issue statements.",
+        "payouts": "Pay guests' remaining balances to their bank accounts.",
         "plan": "Estimate clone detection and settlement delays for a site.",
         "exposure": "Estimate the worst loss from clones or a stolen device.",
     },
@@ -108,6 +109,11 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh night verify friday.zip --root venue.pem",
     ),
     "node": ("tapmesh node run --dir ./spare --zone north",),
+    "payouts": (
+        "tapmesh payouts import claims.xlsx --venue ./event",
+        "tapmesh payouts run --sign --venue ./event",
+        "tapmesh payouts export --ledger https://ledger:7443 --name 'Fest Ltd' --iban DE89370400440532013000",
+    ),
     "reader": (
         "tapmesh reader run --dir ./bar-a --zone north --device usb",
         "tapmesh reader run --dir ./bar-a --screen",

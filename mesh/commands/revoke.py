@@ -34,6 +34,7 @@ from mesh.shell.office.revoke import (
     RevocationResult,
     preview_revocation,
     read_device_record,
+    require_payouts_covered,
     retire,
     revoke,
     rotate_bundle_key,
@@ -87,10 +88,15 @@ class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
     metavar="'YYYY-MM-DD HH:MM'",
     help="Like --list, but only the entries near this local time.",
 )
+@click.option(
+    "--exclude-payouts",
+    is_flag=True,
+    help="Allow a cutoff before a manager's exported bank payouts, for example a thief's. Their amounts are withheld.",
+)
 @click.option("--dry-run", is_flag=True, help="Show the effect without signing anything.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation on a terminal.")
 @click.option("--out", type=FILE, help="Also write a bootstrap bundle for 'tapmesh device load'.")
-def revoke_command(
+def revoke_command(  # noqa: PLR0913 - one parameter per option
     name: str,
     venue: Path,
     cuts: tuple[CutoffPreset | CutoffPosition, ...],
@@ -98,6 +104,7 @@ def revoke_command(
     out: Path | None,
     *,
     list_entries: bool,
+    exclude_payouts: bool,
     dry_run: bool,
     yes: bool,
 ) -> None:
@@ -127,10 +134,14 @@ def revoke_command(
         if out is not None:
             require_absent(out)
         if dry_run:
-            echo_lines(preview_lines(trio.run(preview_revocation, venue, name, request)))
+            preview = trio.run(preview_revocation, venue, name, request)
+            echo_lines(preview_lines(preview))
+            if not exclude_payouts:
+                require_payouts_covered(preview)
             echo("Dry run: nothing was signed. To go ahead, repeat the command without --dry-run.")
             return
-        result = trio.run(partial(revoke, venue, name, request, review=partial(_review, is_confirmed=yes)))
+        review = partial(_review, is_confirmed=yes)
+        result = trio.run(partial(revoke, venue, name, request, review=review, exclude_payouts=exclude_payouts))
         if out is not None:
             write_new_file(out, encode_bootstrap_bundle(trio.run(build_bootstrap, venue)), private=True)
     print_registry_update(result.recovery)

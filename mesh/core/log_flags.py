@@ -15,7 +15,7 @@ from enum import IntFlag
 from typing import Final
 
 from mesh.core.chain import Genesis
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import NIGHTS_MAX
 
 _PREFIX: Final = b"flags"
@@ -61,3 +61,9 @@ def stated_night(genesis: Genesis) -> int | None:
 def is_acknowledgement_log(genesis: Genesis) -> bool:
     """Return True for a control log that is reserved for acknowledgements, and may be transferred after all others."""
     return genesis.lane is Lane.CONTROL and has_flag(genesis, LogFlag.ACKNOWLEDGEMENTS)
+
+
+def is_decision_log(genesis: Genesis) -> bool:
+    """Return True for a control log in which a manager can record decisions."""
+    is_managers = Role.MANAGER in genesis.certificate.roles
+    return is_managers and genesis.lane is Lane.CONTROL and not is_acknowledgement_log(genesis)

@@ -66,6 +66,23 @@ SYNONYMS: Final = {
         codice pin""",
     "roles": "role, rolle, rollen, rôles, function, funktion, fonction, permissions, rol, ruolo",
     "zone": "zones, zone name, area, bereich, secteur, zona",
+    # Claims
+    "wristband": """wristband number, wristband no, wristband id, band, band number, chip, chip number, chip id,
+        armband, armbandnummer, armband nr, bändchen, bändchennummer, bandnummer, chipnummer, bracelet,
+        numéro de bracelet, numéro du bracelet, n° de bracelet, n° bracelet, polsband, polsbandnummer, pulsera,
+        braccialetto, card, card number, number, nummer, numéro""",
+    "account holder": """account holder name, account holder's name, name of account holder, account name,
+        name on account, account owner, holder, payee, beneficiary, kontoinhaber, kontoinhaberin, kontoinhaber/in,
+        zahlungsempfänger, empfänger, titulaire du compte, nom du titulaire, titulaire, bénéficiaire, rekeninghouder,
+        titular, intestatario, full name, nom complet, vor und nachname, nom et prénom, name, nom, naam, nombre, nome,
+        guest name, guest, gast""",
+    "iban": "iban number, iban code, iban nummer, iban nr, numéro iban, code iban, iban or account number",
+    "account number": """account no, bank account, bank account number, account, kontonummer, konto, bankverbindung,
+        numéro de compte, compte, rekeningnummer""",
+    "bic": "bic/swift, swift/bic, bic code, swift code, swift, code bic",
+    "address": "postal address, anschrift, adresse, adresse postale, adres, dirección, indirizzo",
+    "donation": "donate, donated, spende, spenden, don, faire un don, donatie",
+    "attempt": "versuch, tentative",
 }
 """Other headings for each column, most specific first. Case, accents, spaces and punctuation do not matter."""
 

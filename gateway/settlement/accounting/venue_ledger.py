@@ -37,6 +37,7 @@ from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.log_flags import is_decision_log
 from mesh.core.quota import Quotas
 from mesh.core.tables import Tables
 from mesh.entries.catalogue import Catalogue
@@ -169,6 +170,10 @@ class VenueLedger:
     def heads(self) -> list[LogHeads]:
         """Return the heads of all logs, or as many as fit in one response."""
         return heads_that_fit(self._logs.by_id.values())
+
+    def manager_heads(self) -> list[LogHeads]:
+        """Return the heads of the logs in which managers record decisions, also those of revoked managers."""
+        return heads_that_fit(log for log in self._logs.by_id.values() if is_decision_log(log.genesis))
 
     @property
     def quotas(self) -> Quotas:

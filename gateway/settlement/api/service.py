@@ -6,6 +6,7 @@
 | ``POST /v1/succession`` | the signed statement of which epochs are superseded |
 | ``POST /v1/acknowledgements`` | one signed acknowledgement batch for the listed logs |
 | ``GET /v1/heads`` | CBOR: the heads of all logs |
+| ``GET /v1/manager-heads`` | CBOR: the heads of the managers' control logs |
 | ``GET /v1/receipts?since=N`` | CBOR: acknowledgements of changed logs |
 | ``GET /v1/checks?since=N`` | CBOR: signed online check responses |
 | ``GET /v1/marks?since=N`` | CBOR: each register's signed fiscal acknowledgement |
@@ -52,6 +53,9 @@ from mesh.ports import StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 
 FORWARDING_ROLES: Final = frozenset({Role.GATEWAY, Role.READER})
+_GET_PATHS: Final = frozenset(
+    {"/v1/heads", "/v1/manager-heads", "/v1/receipts", "/v1/checks", "/v1/marks", "/v1/ledger", "/v1/status"}
+)
 
 BAD_SINCE: Final = "since must be 0 or the cursor from an earlier response"
 
@@ -113,11 +117,8 @@ class SettlementService:
         match request.method, request.path:
             case "POST", "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
                 return await self._post(request, peer)
-            case "GET", "/v1/heads":
-                heads = await self._in_thread(self._ledger.heads)
-                return Response(
-                    HTTPStatus.OK, CBOR, api.encode_heads(api.HeadsResponse(self._ledger.epoch, tuple(heads)))
-                )
+            case "GET", "/v1/heads" | "/v1/manager-heads":
+                return await self._get_heads(request)
             case "GET", "/v1/receipts":
                 return await self._get_acks(request)
             case "GET", "/v1/checks":
@@ -128,7 +129,7 @@ class SettlementService:
                 return await self._report(request.path)
             case _, "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
                 return method_not_allowed(request, "POST")
-            case _, "/v1/heads" | "/v1/receipts" | "/v1/checks" | "/v1/marks" | "/v1/ledger" | "/v1/status":
+            case _, path if path in _GET_PATHS:
                 return method_not_allowed(request, "GET, HEAD")
             case _:
                 return error_response(HTTPStatus.NOT_FOUND, f"unknown path {request.path}")
@@ -222,6 +223,10 @@ class SettlementService:
             return error_response(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
         batch = await self.read(lambda ledger: build_batch(ledger, log_ids, self._certificate.der))
         return Response(HTTPStatus.OK, "application/octet-stream", sign_acknowledgement_batch(self._signer.sign, batch))
+
+    async def _get_heads(self, request: Request) -> Response:
+        heads = await self._in_thread(self._ledger.heads if request.path == "/v1/heads" else self._ledger.manager_heads)
+        return Response(HTTPStatus.OK, CBOR, api.encode_heads(api.HeadsResponse(self._ledger.epoch, tuple(heads))))
 
     async def _get_acks(self, request: Request) -> Response:
         since = _parse_since(request)

@@ -27,6 +27,7 @@ from mesh.core.revocation import Revocations, RevocationStatement, parse_revocat
 from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError
 from mesh.limits import REVOCATION_NUMBER_MAX
+from mesh.payouts.runs import released_payouts_beyond, short_id
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import KeyRotation, rotate
 from mesh.shell.identity.keys import load_identity
@@ -64,6 +65,7 @@ __all__ = [
     "AmbiguousDeviceName",
     "BadCutoffPosition",
     "CannotRemoveOwnManager",
+    "CutoffExcludesPayouts",
     "CutoffPosition",
     "CutoffPreset",
     "DeviceRecord",
@@ -72,6 +74,7 @@ __all__ = [
     "RevocationResult",
     "preview_revocation",
     "read_device_record",
+    "require_payouts_covered",
     "resolve_device",
     "resolve_devices",
     "retire",
@@ -90,6 +93,10 @@ class CannotRemoveOwnManager(LocalError):
 
 class AmbiguousDeviceName(LocalError):
     """Several devices match the name; nothing was signed."""
+
+
+class CutoffExcludesPayouts(LocalError):
+    """The cutoff would invalidate bank payouts that the bank may have paid; nothing was signed."""
 
 
 class RevocationNumbersExhausted(LocalError):
@@ -114,6 +121,8 @@ class RevocationPreview:
     effect: CutoffEffect
     is_new: bool
     """False if the statement in force already has this cutoff."""
+    doubted_runs: tuple[bytes, ...] = ()
+    """The payout runs with released payouts that the cutoff would put in doubt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,11 +149,19 @@ async def revoke(
     request: CutoffRequest,
     *,
     review: Callable[[RevocationPreview], None] = lambda preview: None,
+    exclude_payouts: bool = False,
 ) -> RevocationResult:
     """Revoke a device or move its cutoff. Without a `request`, an already revoked device is left unchanged.
 
-    `review` is called before signing, and may raise an error to prevent it.
+    `review` is called before signing, and may raise an error to prevent it. The cutoff must cover all released bank
+    payouts, unless `exclude_payouts` is set.
     """
+
+    def review_payouts(preview: RevocationPreview) -> None:
+        if not exclude_payouts:
+            require_payouts_covered(preview)
+        review(preview)
+
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_manager(venue) as device:
         recovery = recover_registry(venue, device)
@@ -154,9 +171,9 @@ async def revoke(
         except LocalError as error:
             refused = error  # Raised below, so that the device's nursery does not wrap it in a group.
         else:
-            result = await _revoke(authority, device, certificate, request, review)
+            result = await _revoke(authority, device, certificate, request, review_payouts)
             for duplicate in _duplicate_certificates(authority, certificate):
-                await _revoke(authority, device, duplicate, None, review)
+                await _revoke(authority, device, duplicate, None, review_payouts)
             keys = key_status(device, authority)
             return replace(result, recovery=recovery, keys=keys if certificate in keys.revoked else None)
     raise refused
@@ -197,7 +214,18 @@ async def _preview(
         return RevocationPreview(record, plan, CutoffEffect(), is_new=False)
     with device.views.changing:
         effect = preview_cutoff(device.views, record.history, certificate.serial, plan.cutoff)
-    return RevocationPreview(record, plan, effect, is_new=True)
+        doubted = released_payouts_beyond(device.views, certificate.serial, plan.cutoff)
+    return RevocationPreview(record, plan, effect, True, tuple(sorted({payout.body.run for payout in doubted})))
+
+
+def require_payouts_covered(preview: RevocationPreview) -> None:
+    """Raise :class:`CutoffExcludesPayouts` if the cutoff would put released bank payouts in doubt."""
+    if preview.doubted_runs:
+        raise CutoffExcludesPayouts(
+            f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), which "
+            "the bank may have paid; nothing was signed. Choose a later cutoff, such as --cut held. If a thief signed "
+            "them, add --exclude-payouts"
+        )
 
 
 def _require_not_own_manager(manager: DeviceCertificate, target: DeviceCertificate) -> None:

@@ -11,6 +11,8 @@ import click
 from mesh.testing.people import search as money_search
 from mesh.testing.people.nights import search as nights_search
 from mesh.testing.people.nights.truth import NightAssertion
+from mesh.testing.people.payouts import search as payouts_search
+from mesh.testing.people.payouts.truth import PayoutAssertion
 from mesh.testing.people.truth import Assertion
 
 
@@ -19,12 +21,13 @@ from mesh.testing.people.truth import Assertion
 @click.argument("last", type=click.IntRange(0), required=False)
 @click.option("--shrink", "shrinks", is_flag=True, help="Print the shortest story found for each failing seed.")
 @click.option("--nights", is_flag=True, help="Check the nights of several evenings, instead of the guests' money.")
-def main(first: int, last: int | None, *, shrinks: bool, nights: bool) -> None:
+@click.option("--payouts", is_flag=True, help="Check the bank payouts after the event instead.")
+def main(first: int, last: int | None, *, shrinks: bool, nights: bool, payouts: bool) -> None:
     """Run the seeds from FIRST to LAST, or print the story of seed FIRST. The exit code is 1 on a violation."""
     if last is not None and last < first:
         raise click.BadParameter("must not be less than FIRST", param_hint="LAST")
     seeds, broken = range(first, (last or first) + 1), Counter[IntEnum]()
-    search: ModuleType = nights_search if nights else money_search
+    search: ModuleType = nights_search if nights else payouts_search if payouts else money_search
     for seed in seeds:
         history = search.draw_history(seed)
         outcome = search.run_history(history)
@@ -36,7 +39,7 @@ def main(first: int, last: int | None, *, shrinks: bool, nights: bool) -> None:
         else:
             for violation in outcome.violations:
                 click.echo(f"seed {seed}: {violation}")
-    for assertion in NightAssertion if nights else Assertion:
+    for assertion in NightAssertion if nights else PayoutAssertion if payouts else Assertion:
         click.echo(f"{assertion}: violated by {broken[assertion]} of {len(seeds)} seeds")
     if broken:
         raise click.exceptions.Exit(1)

@@ -43,6 +43,7 @@ def _enrol() -> dict[str, EnrolledDevice]:
     roles = {"Office": (Role.MANAGER, Role.GATEWAY), "Ledger": (Role.SETTLEMENT,)}
     roles |= {f"Till {letter}": (Role.READER, Role.TILL) for letter in "ABC"}
     roles |= {f"Bar {letter}": (Role.READER,) for letter in "ABC"}
+    roles |= {f"Manager {letter}": (Role.MANAGER,) for letter in "ABC"}
     authority = VenueAuthority("People")
     return {name: authority.device(name, *held) for name, held in roles.items()}
 

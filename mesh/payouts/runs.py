@@ -1,0 +1,102 @@
+"""Payout runs, as the signed entries record them."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from mesh.core.entry import Position
+from mesh.errors import LocalError
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.payouts import PayoutState, SignedPayout, SignedRelease
+
+SHORT_ID_DIGITS: Final = 8
+_Item = TypeVar("_Item")
+
+
+class PayoutRefused(LocalError):
+    """A step of a payout run is impossible or unsafe. The message says why, and what to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    id: bytes
+    payouts: Sequence[SignedPayout]
+    """In all states, by wristband id."""
+    releases: Sequence[SignedRelease]
+
+    @property
+    def name(self) -> str:
+        return short_id(self.id)
+
+    @property
+    def signed_ms(self) -> int:
+        return min(payout.time_ms for payout in self.payouts)
+
+    @property
+    def needs_confirmation(self) -> bool:
+        """True if part of the run's release is signed only by managers who have since been revoked."""
+        return not {one.body for one in self.releases} <= {one.body for one in self.releases if one.is_trusted}
+
+    def in_state(self, *states: PayoutState) -> list[SignedPayout]:
+        return [payout for payout in self.payouts if payout.state in states]
+
+
+def short_id(identifier: bytes) -> str:
+    return identifier.hex()[:SHORT_ID_DIGITS]
+
+
+def total_minor(payouts: Iterable[SignedPayout]) -> int:
+    return sum(payout.body.amount_minor for payout in payouts)
+
+
+def find_runs(views: DeviceViews) -> list[Run]:
+    """Return all managers' runs, oldest first."""
+    by_run = defaultdict[bytes, list[SignedPayout]](list)
+    for payout in views.cards.payouts.all():
+        by_run[payout.body.run].append(payout)
+    runs = [Run(run_id, payouts, views.cards.payouts.releases(run_id)) for run_id, payouts in by_run.items()]
+    return sorted(runs, key=lambda run: (run.signed_ms, run.id))
+
+
+def select_run(views: DeviceViews, name: str | None) -> Run:
+    """Find a run by its id or the start of it. Without a name, take the only pending run, or else the only run."""
+    runs = find_runs(views)
+    if name is not None:
+        return select_by_id({run.id: run for run in runs}, name, "payout run", "'tapmesh payouts list' shows the runs")
+    match [run for run in runs if run.in_state(PayoutState.PENDING)] or runs:
+        case []:
+            raise PayoutRefused("no payout run is known here. Sign one with 'tapmesh payouts run --sign'")
+        case [run]:
+            return run
+        case several:
+            raise PayoutRefused(f"name one of these payout runs: {', '.join(run.name for run in several)}")
+
+
+def select_by_id(items: Mapping[bytes, _Item], text: str, noun: str, hint: str) -> _Item:
+    """Return the only item whose id starts with `text`, ignoring case and separators, or raise `PayoutRefused`."""
+    digits = re.sub(r"[-\s']", "", text).lower()
+    if not re.fullmatch(f"[0-9a-f]{{{SHORT_ID_DIGITS},}}", digits):
+        raise PayoutRefused(f"{text!r} is not the id of a {noun}, or its first {SHORT_ID_DIGITS} digits; {hint}")
+    if len(digits) % 2 == 0 and (exact := bytes.fromhex(digits)) in items:
+        return items[exact]
+    match sorted(identifier for identifier in items if identifier.hex().startswith(digits)):
+        case []:
+            raise PayoutRefused(f"no {noun} has the id {text}; {hint}")
+        case [identifier]:
+            return items[identifier]
+        case several:
+            raise PayoutRefused(f"{text} is ambiguous. Give the full id: {', '.join(one.hex() for one in several)}")
+
+
+def released_payouts_beyond(views: DeviceViews, serial: int, cutoff: Mapping[bytes, Position]) -> list[SignedPayout]:
+    """Return the released payouts that would be in doubt if a device were revoked at `cutoff`."""
+    payouts = views.cards.payouts
+    released = {payout.id for payout in payouts.all() if payout.state is PayoutState.RELEASED}
+    if not released:
+        return []
+    with views.trust.assuming(serial, cutoff):
+        return [payout for payout in payouts.all() if payout.id in released and payout.state is PayoutState.IN_DOUBT]

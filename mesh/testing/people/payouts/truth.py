@@ -1,0 +1,79 @@
+"""Ground truth for bank payouts: a bank that pays every line of every distinct file that it is given.
+
+This model imports nothing from the product. It reads the files as a bank would, and knows who holds each account.
+"""
+
+from __future__ import annotations
+
+import csv
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from decimal import Decimal
+from enum import IntEnum
+from xml.etree import ElementTree as ET
+
+
+class PayoutAssertion(IntEnum):
+    PAID_ONCE = 1
+    GUEST_WHOLE = 2
+    RIGHT_ACCOUNT = 3
+    SAME_FILE = 4
+
+    def __str__(self) -> str:
+        return self.name.lower().replace("_", "-")
+
+
+@dataclass(slots=True)
+class BankTransfer:
+    run: str
+    reference: str
+    account: str
+    cents: int
+    is_returned: bool
+
+
+@dataclass(slots=True)
+class Bank:
+    holders: dict[str, str] = field(default_factory=dict)
+    """By account number. A transfer to any other account is returned."""
+    transfers: list[BankTransfer] = field(default_factory=list)
+    _files: dict[bytes, tuple[str, bool]] = field(default_factory=dict)
+
+    def submit(self, run: str, data: bytes) -> None:
+        """Execute a file, unless it is empty or exactly the same file was executed before."""
+        if data and data not in self._files:
+            is_xml = data.startswith(b"<?xml")
+            self._files[data] = run, is_xml
+            for reference, account, amount in _read_xml(data) if is_xml else _read_csv(data):
+                cents = int(Decimal(amount) * 100)
+                self.transfers.append(BankTransfer(run, reference, account, cents, account not in self.holders))
+
+    def received(self, holder: str) -> int:
+        return sum(one.cents for one in self.transfers if self.holders.get(one.account) == holder)
+
+    def check_guest(self, name: str, owed: int, spent_late: int) -> Iterator[tuple[PayoutAssertion, str]]:
+        """`owed` is what the guest paid in, less all purchases and cash. `spent_late` went through cut-off devices."""
+        received = self.received(name)
+        facts = f"{name} was owed {owed / 100:.2f} and received {received / 100:.2f}"
+        if received > max(0, owed + spent_late):
+            yield PayoutAssertion.PAID_ONCE, f"{facts}; cut-off devices explain {spent_late / 100:.2f}"
+        if received < owed:
+            yield PayoutAssertion.GUEST_WHOLE, facts
+
+    def check_files(self, guests: set[str]) -> Iterator[tuple[PayoutAssertion, str]]:
+        for holder in sorted(set(self.holders.values()) - guests):
+            if self.received(holder):
+                yield PayoutAssertion.RIGHT_ACCOUNT, f"{holder} received {self.received(holder) / 100:.2f}"
+        if len(set(self._files.values())) < len(self._files):
+            yield PayoutAssertion.SAME_FILE, "two exports of one run gave different files"
+
+
+def _read_xml(data: bytes) -> Iterator[tuple[str, str, str]]:
+    for line in ET.fromstring(data).iterfind(".//{*}CdtTrfTxInf"):
+        reference, account, amount = (line.findtext(f".//{{*}}{tag}", "") for tag in ("EndToEndId", "IBAN", "InstdAmt"))
+        yield reference, account, amount
+
+
+def _read_csv(data: bytes) -> Iterator[tuple[str, str, str]]:
+    for row in csv.DictReader(data.decode("utf-8-sig").splitlines()):
+        yield row["payment_id"].lstrip("'"), row["account"].lstrip("'"), row["amount"]

@@ -1,0 +1,204 @@
+"""Bank payouts after two nights with a clone, a lost wristband and a late bar, with the real programs."""
+
+import csv
+import json
+import shutil
+import subprocess
+import sys
+from decimal import Decimal
+from functools import partial
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from mesh.shell.service.night import open_holdings
+from tests.support.bank_files import pain001_schema
+from tests.support.night.commands import night
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import (
+    HOST,
+    Reader,
+    create_office,
+    enrol,
+    load_bootstrap_bundle,
+    peer_option,
+    port_of,
+    start_gateway,
+    start_settlement,
+    stop,
+)
+from tests.support.processes.programs import eventually, run, run_ok, unwrap
+from tests.support.processes.readers import clone
+from tests.support.settlement.auditor import PROGRAM
+
+PAYOUTS = TAPMESH, "payouts"
+ANN, BOB, BOB_CLOSED = "DE89370400440532013000", "FR1420041010050500013M02606", "NL91ABNA0417164300"
+CEM, DEB = "AT611904300234573201", "000123456789"
+DEBTOR = ("--name", "Riverside e.V.", "--iban", "DE02120300000000202051")
+
+
+class Festival:
+    def __init__(self, directory, stack):
+        self.directory, self.office = directory, create_office(directory / "event")
+        self.ledger, self.gate = enrol(self.office, "Ledger", "settlement"), enrol(self.office, "Gate", "gateway")
+        self.till = Reader(enrol(self.office, "Till", "reader", "till"), stack)
+        self.bar = Reader(enrol(self.office, "Bar", "reader", "till"), stack)
+        load_bootstrap_bundle(self.office, self.gate, self.till.directory, self.bar.directory)
+        service = stack.enter_context(start_settlement(self.ledger))
+        self.ledger_option = f"--ledger=https://{HOST}:{port_of(service)}"
+        self.peer = peer_option(stack.enter_context(start_gateway(self.gate, port_of(service))))
+
+    def options(self):
+        return "--venue", self.office, "--no-mdns", "--interface", HOST, self.peer
+
+    def at_office(self, *words):
+        return run_ok(TAPMESH, *words, *self.options())
+
+    def payouts(self, *words):
+        return json.loads(run_ok(*PAYOUTS, *words, "--json", *self.options()))
+
+    def import_claims(self, *rows):
+        path = self.directory / "claims.csv"
+        path.write_text("\r\n".join(["Armband;Kontoinhaber;IBAN;BIC;Anschrift;Spende", *rows]), "cp1252")
+        return run_ok(*PAYOUTS, "import", path, "--venue", self.office)
+
+    def export(self, run_id, out):
+        return self.payouts("export", run_id, self.ledger_option, *DEBTOR, "--out", self.directory / out)
+
+    def close(self, reader):
+        reader.request("close", "closed")
+
+    def wait_until_complete(self):
+        eventually(lambda: night(self.gate)["is_complete"])
+
+
+def tap(reader, order, image):
+    outcome = reader.tap(order, image)
+    assert outcome["event"] == "green", outcome
+    return outcome.get("wristband")
+
+
+def trade(festival):
+    """Return the guests' wristband numbers. The bar's second night has not synced at the end."""
+    till, bar = festival.till, festival.bar
+    till.start(festival.peer)
+    bar.start()
+    numbers = {name: tap(till, "topup 20.00", name) for name in ("ann", "bob", "cem", "deb", "eve")}
+    clone(festival.directory / "cem", festival.directory / "copy")
+    tap(till, "sale 3.00", "cem")
+    tap(bar, "sale 5.00", "copy")
+    stop(bar.program)
+    bar.start(festival.peer)
+    for reader in (till, bar):
+        festival.close(reader)
+    festival.wait_until_complete()
+    stop(bar.program)
+    bar.start()
+    for reader in (till, bar):
+        reader.request("open", "opened")
+    numbers["bob's lost"], numbers["bob"] = numbers["bob"], tap(till, f"reissue {numbers['bob']}", "bob's new")
+    tap(till, "sale 4.50", "bob's new")
+    tap(bar, "topup 7.00", "ann")
+    tap(bar, "sale 2.00", "deb")
+    for reader in (till, bar):
+        festival.close(reader)
+    stop(bar.program)
+    return numbers
+
+
+def execute(directory):
+    """Read files as a bank does. Return the account and the cents by payment id."""
+    transfers = {}
+    for path in directory.glob("*.xml"):
+        pain001_schema().validate(path)
+        for line in ET.parse(path).iterfind(".//{*}CdtTrfTxInf"):
+            payment_id, account, amount = (
+                line.findtext(f".//{{*}}{tag}") for tag in ("EndToEndId", "IBAN", "InstdAmt")
+            )
+            transfers[payment_id] = account, int(Decimal(amount) * 100)
+    for path in directory.glob("*.csv"):
+        for row in csv.DictReader(path.read_text("utf-8-sig").splitlines()):
+            transfers[row["payment_id"].lstrip("'")] = row["account"].lstrip("'"), int(Decimal(row["amount"]) * 100)
+    return transfers
+
+
+def contents(directory):
+    return {path.name: path.read_bytes() for path in directory.iterdir()}
+
+
+def restore(festival, backup):
+    shutil.rmtree(festival.office)
+    shutil.copytree(backup, festival.office)
+
+
+def audit(festival):
+    with open_holdings(festival.gate) as holdings:
+        batches = [one for log_id in holdings.geneses for one in holdings.batches(log_id, 0, holdings.held_seq(log_id))]
+    entries = festival.directory / "entries.hex"
+    entries.write_text("".join(f"{entry.hex()}\n" for batch in batches for entry in batch.entries), "ascii")
+    command = [sys.executable, PROGRAM, festival.gate / "root.pem", entries]
+    return json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+
+
+@pytest.mark.full
+@pytest.mark.long
+def test_every_guest_is_paid_once_and_the_files_agree_with_the_summary_and_the_audit(tmp_path, stack):
+    festival = Festival(tmp_path, stack)
+    numbers = trade(festival)
+    festival.at_office("night", "write-off", "Bar", "--night", "2")
+    rows = (
+        f"{numbers['ann']};Anna Müßig;{ANN}",
+        f"{numbers['bob']};Bob Roy;{BOB_CLOSED}",
+        f"{numbers['cem']};Cem Oz;{CEM}",
+        f"{numbers['deb']};Deb Lee;{DEB};CHASUS33;1 Main St, New York",
+        f"{numbers['eve']};;;;;ja",
+    )
+    assert "Imported 5 new claims" in festival.import_claims(*rows)
+    early = run(*PAYOUTS, "run", "--sign", *festival.options())
+    assert early.returncode == 2 and "the event has not ended" in unwrap(early.stderr)
+    festival.at_office("night", "end-event")
+    backup = shutil.copytree(festival.office, tmp_path / "backup", ignore=shutil.ignore_patterns("claims.db*"))
+
+    first = festival.payouts("run", "--sign")
+    assert [(one["wristband"], one["reasons"]) for one in first["held_back"]] == [(numbers["cem"], ["blocked"])]
+    restore(festival, backup)
+    export = partial(festival.export, first["run"])
+    without_claims = run(*PAYOUTS, "export", festival.ledger_option, *DEBTOR, "--out", tmp_path, *festival.options())
+    assert without_claims.returncode == 2 and "lacks the bank details" in unwrap(without_claims.stderr)
+    festival.import_claims(*rows)
+    assert not export("bank")["is_repeat"]
+    restore(festival, backup)
+    festival.at_office("venue", "publish")
+    festival.import_claims(*rows)
+    assert export("again")["is_repeat"] and contents(tmp_path / "again") == contents(tmp_path / "bank")
+    transfers = execute(tmp_path / "bank")
+    assert sorted(transfers.values()) == [(DEB, 20_00), (ANN, 20_00), (BOB_CLOSED, 15_50)]
+    assert festival.till.tap("sale 1.00", "ann")["event"] == "red"
+
+    (bounced,) = (payment_id for payment_id, (account, _) in transfers.items() if account == BOB_CLOSED)
+    run_ok(*PAYOUTS, "returned", bounced.upper(), *festival.options())
+    assert "Imported 1 new claim" in festival.import_claims(*rows, f"{numbers['bob']};Bob Roy;{BOB}")
+    festival.bar.start(festival.peer)
+    eventually(lambda: {device["state"] for device in night(festival.gate)["devices"]} == {"closed"})
+    festival.wait_until_complete()
+    festival.at_office("cases", "resolve", numbers["cem"], "credit", "--keep", "Till")
+    festival.export(festival.payouts("run", "--sign")["run"], "bank")
+
+    paid = execute(tmp_path / "bank")
+    del paid[bounced]
+    assert sorted(paid.values()) == [(DEB, 20_00), (CEM, 17_00), (ANN, 7_00), (ANN, 20_00), (BOB, 15_50)]
+    books = audit(festival)
+    released = {one["id"]: one for one in books["payouts"] if one["state"] == "released"}
+    assert {key: one["amount"] for key, one in released.items() if one["account"] == "bank_payouts"} == {
+        payment_id: cents for payment_id, (_, cents) in paid.items()
+    }
+    summary = json.loads(run_ok(TAPMESH, "settlement", "summary", "--dir", festival.ledger, "--json"))
+    assert summary["bank_payouts_minor"] == -books["accounts"]["bank_payouts"] == 79_50
+    assert summary["donated_minor"] == -books["accounts"]["donations"] == 20_00
+    assert summary["owed_minor"] == sum(max(0, balance) for balance in books["balances"].values()) == 0
+    assert (summary["paid_in_minor"], summary["sold_minor"], summary["difference_minor"]) == (107_00, 14_50, 0)
+    assert summary["lost_minor"] == 5_00 + 2_00, "the clone's purchase, and Deb's at the late bar"
+    stored = b"".join(
+        path.read_bytes() for path in (*festival.office.rglob("*"), *festival.gate.iterdir()) if path.is_file()
+    )
+    assert not [secret for secret in (ANN, BOB, DEB, "Bob Roy") if secret.encode() in stored]
