@@ -168,7 +168,7 @@ class BarNightReader:
             return None
         _, close = min(closes, key=lambda pair: pair[0])
         missing = count_missing(close.body, night, self.holdings.geneses, excerpts)
-        return CloseReference(close.log_id.hex(), close.seq, missing)
+        return CloseReference(close.log_id.hex(), close.seq, close.id.hex(), missing)
 
     def _untrusted_amount(self, excerpts: Sequence[Excerpt]) -> int:
         trust = self.holdings.views.trust

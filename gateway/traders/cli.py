@@ -146,6 +146,8 @@ def assign(
         registers = drafts.find_registers(office.registers, bars)
         assignment = drafts.draft_assignment(office.book, replace(trader, commission=commission), registers, nights)
         await office.sign(filter(None, [assignment]))
+        if office.book.get(name) is None:
+            echo(f"Added the trader {trader.name}.")
         if labels := ", ".join(register_labels(registers).values()):
             echo(f"Assigned to {trader.name}, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}.")
         echo(f"Commission for {trader.name}: {text.commission_text(commission)}.")

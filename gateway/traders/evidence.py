@@ -82,8 +82,8 @@ def write_evidence(
     ranges = _claimed_ranges(statement)
     for bar in statement.contents.bars:
         if bar.close is not None:  # The geneses show to which night each log of the close belongs.
-            *_, batch = holdings.batches(bytes.fromhex(bar.close.log), bar.close.seq, bar.close.seq)
-            for head in decode_close(batch.fields[0][BODY]).money:
+            closes = holdings.views.closes.closes(int(bar.serial))
+            for head in next(close.body.money for close in closes if close.id.hex() == bar.close.id):
                 if head.log_id in holdings.geneses:
                     ranges.setdefault(head.log_id.hex(), [])
     with create_signed_zip(path, identity.certificate, identity.signer.sign, EVIDENCE) as archive:
@@ -228,13 +228,14 @@ def _read_excerpt(claimed: LogRange, bar: BarNight, logs: _EvidenceLogs) -> Exce
 
 def _read_close(reference: CloseReference, bar: BarNight, logs: _EvidenceLogs) -> CloseBody:
     batches = logs.batches(reference.log, reference.seq - 1, reference.seq, bar, Lane.CONTROL)
-    match [(fields[KIND], fields[BODY]) for batch in batches for fields in batch.fields]:
-        case [(Kind.NIGHT_MARK, marked), (Kind.CLOSE, close)] if (
-            mark := decode_night_mark(marked)
-        ).event is NightEvent.CLOSED and mark.night >= bar.night:
-            return decode_close(close)
-        case _:
-            raise BadStatement(f"the close of {bar.bar} for night {bar.night} is missing")
+    by_id = {one.hex(): fields for batch in batches for one, fields in zip(batch.ids, batch.fields, strict=True)}
+    if reference.id in by_id:  # A thief may have forked the log here.
+        _, _, _, prev, _, kind, body = by_id[reference.id]
+        if kind == Kind.CLOSE and (before := by_id.get(prev.hex())) and before[KIND] == Kind.NIGHT_MARK:
+            mark = decode_night_mark(before[BODY])
+            if mark.event is NightEvent.CLOSED and mark.night >= bar.night:
+                return decode_close(body)
+    raise BadStatement(f"the close of {bar.bar} for night {bar.night} is missing")
 
 
 def _aborted_taps(excerpt: Excerpt) -> Iterator[bytes]:

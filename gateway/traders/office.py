@@ -90,29 +90,28 @@ class TraderOffice:
         number = WHOLE_EVENT if night is None else select_night(reader.nights, night).number
         accounts = Accounts(reader, self.book, {trader.name for trader in traders or self.book.traders()})
         _require_assigned(accounts)
-        money_logs = (log_id for log_id, genesis in self.sales.geneses.items() if genesis.lane is Lane.MONEY)
-        known = sum(self.sales.held_seq(log_id) + 1 for log_id in money_logs)
         numbers, issues, records = self.book.unused_numbers(), [], []
         for account in accounts.traders:
-            contents, earlier = (
-                accounts.contents(account, self.config, number),
-                self.book.statements(account.trader, number),
-            )
-            if not (traders or contents.bars or contents.payments or earlier):
-                continue
-            if is_new := not earlier or earlier[-1].digest != contents.digest:
-                if earlier and known < earlier[-1].known_entries and not all(bar.is_complete for bar in contents.bars):
-                    raise Refused(
-                        f"statement {earlier[-1].number} was issued from more sales than {self.sales.certificate.name} "
-                        "has, so no statement was issued. Sync first, or add --from with the ledger's directory"
-                    )
-                previous = earlier[-1].number if earlier else 0
-                fields = contents.trader, number, today, previous, contents.digest, contents.amounts, known
-                records.append(IssuedStatement(next(numbers), *fields))
-                earlier.append(records[-1])
-            issues.append(Issue(self._statement(earlier, contents), is_new))
+            contents = accounts.contents(account, self.config, number)
+            issued = self.book.statements(account.trader, number)
+            if traders or contents.bars or contents.payments or issued:
+                if is_new := not issued or issued[-1].digest != contents.digest:
+                    records.append(self._record(contents, next(numbers), today, issued[-1] if issued else None))
+                    issued.append(records[-1])
+                issues.append(Issue(self._statement(issued, contents), is_new))
         await self.sign(records)
         return issues
+
+    def _record(self, contents: Contents, number: int, day: date, previous: IssuedStatement | None) -> IssuedStatement:
+        money_logs = (log_id for log_id, genesis in self.sales.geneses.items() if genesis.lane is Lane.MONEY)
+        known = sum(self.sales.held_seq(log_id) + 1 for log_id in money_logs)
+        if previous and known < previous.known_entries and not all(bar.is_complete for bar in contents.bars):
+            raise Refused(
+                f"statement {previous.number} was issued from more sales than {self.sales.certificate.name} has, so no "
+                "statement was issued. Sync first, or add --from with the ledger's directory"
+            )
+        header = number, contents.trader, contents.night, day, previous.number if previous else 0
+        return IssuedStatement(*header, contents.digest, contents.amounts, known)
 
     def _statement(self, issued: Sequence[IssuedStatement], contents: Contents) -> Statement:
         """Return the last of the issued statements."""

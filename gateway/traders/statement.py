@@ -45,6 +45,7 @@ class CloseReference:
 
     log: str
     seq: int
+    id: str
     missing: int
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
 
@@ -17,7 +18,7 @@ from gateway.traders.statement import WHOLE_EVENT, Contents, Statement
 from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.currency import Currency
 from mesh.core.text import format_count
-from mesh.entries.trader import Amounts, Commission, Payment
+from mesh.entries.trader import Amounts, Assignment, Commission, Payment
 from mesh.shell.system.output import Json
 from mesh.views.config.document import VenueConfig
 from mesh.views.register.sales import format_plain_amount
@@ -157,6 +158,11 @@ class Overview:
             )
         for _, contents in self._rows:
             yield from (f"Warning: {note}" for note in bar_notes(contents))
+        numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
+        for number in sorted(number for number, uses in numbers.items() if uses > 1):
+            yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
+        for name in sorted({one.trader for one in self._book.ignored if isinstance(one, Assignment)}):
+            yield f"Warning: an assignment to {name or 'the organiser'} is ignored, because its manager was revoked."
         for payment in sorted((one for one in self._book.ignored if isinstance(one, Payment)), key=Payment.encode):
             subject = ("the cancellation of " if payment.is_cancelled else "") + payment_text(
                 payment, self._config.currency
@@ -230,11 +236,11 @@ def verification_lines(verified: VerifiedStatement, files: Sequence[str]) -> Ite
     if not verified.is_page_reproduced:
         stated.append("The HTML page, which differs from the one that this version prints. Rely on the figures above.")
     if unclosed:
-        stated.append(f"That no entry is missing for these bars, which have not closed: {', '.join(unclosed)}.")
+        stated.append(f"That no entry is missing for these bars, which have no valid close: {', '.join(unclosed)}.")
     if verified.unexplained:
         stated.append(
             f"That {format_count(verified.unexplained, 'entry', 'entries')} with taps of "
-            f"{contents.currency.format(verified.unexplained_minor)} must not count. Your bars did not abort them."
+            f"{contents.currency.format(verified.unexplained_minor)} must not count. No abort explains this."
         )
     return join_sections(
         [

@@ -153,8 +153,8 @@ def test_statements_agree_with_the_books_the_ledger_and_the_audit(tmp_path, stac
         "Anna": (4, due["Anna"], False),
         "Ben": (5, due["Ben"], False),
     }
+    eventually(lambda: ledger_report(festival.ledger)["accounts"]["suspense"])
     ledger = ledger_report(festival.ledger)
-    assert ledger["accounts"]["suspense"]
     assert sum(one["owed_minor"] for one in final.values()) == sum(bar["owed_minor"] for bar in ledger["sold"])
 
     archive, root = tmp_path / "night-2.zip", festival.gate / "root.pem"

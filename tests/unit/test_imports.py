@@ -38,6 +38,8 @@ PURE: Final = tuple(
     gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
     gateway.fiscal_trial.settings
     gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
+    gateway.traders.accounts gateway.traders.bar_nights gateway.traders.book gateway.traders.drafts
+    gateway.traders.figures gateway.traders.statement
     gateway.forward gateway.settlement.accounting mesh.core mesh.device mesh.entries mesh.errors mesh.limits
     mesh.planning.changes
     mesh.planning.clone mesh.planning.exposure mesh.planning.analysis mesh.planning.plan mesh.planning.figures

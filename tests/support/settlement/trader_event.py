@@ -86,11 +86,11 @@ class TraderEvent(Event):
 
     def upload(self):
         """Post the office's logs, and those of all bars that are not `late`."""
-        logs = {log.log_id: log.entries for log in self.logs if not any(log in bar.logs for bar in self.late)}
-        logs = self.signed_by_office() | logs
+        arrived = (log for log in self.logs if not any(log in bar.logs for bar in self.late))
+        logs = [*self.signed_by_office().items(), *((log.log_id, log.entries) for log in arrived)]
         with closing(SqliteLedger(self.ledger / DATABASE_FILE, self.venue.root)) as ledger:
-            ledger.accept([OfferedBatch(log, len(entries), encode_batch(entries)) for log, entries in logs.items()])
-        return [entry for entries in logs.values() for entry in entries]
+            ledger.accept([OfferedBatch(log, len(entries), encode_batch(entries)) for log, entries in logs])
+        return [entry for _, entries in logs for entry in entries]
 
     def _arguments(self, *arguments):
         self.upload()

@@ -37,6 +37,7 @@ def test_no_trader_gains_or_loses_by_a_cup(event, bought_with, returned_as, due)
     assert event.due() == due
 
 
+@pytest.mark.full
 def test_top_ups_and_payouts_at_a_traders_till_are_the_organisers(event):
     a, b = event.bars
     event.guest.top_up(a.log, 2000)
@@ -72,6 +73,7 @@ def test_commission_is_on_sales_by_every_method_but_not_on_deposits_or_tips(even
     assert event.due()["Anna"] == 650 + 100 + 435 - 221 - 42  # The net sales are 17.67.
 
 
+@pytest.mark.full
 def test_aborted_tap_and_a_sale_that_is_signed_again_next_night_are_not_paid(event):
     a, _ = event.bars
     torn = event.guest.clone()
@@ -87,6 +89,7 @@ def test_aborted_tap_and_a_sale_that_is_signed_again_next_night_are_not_paid(eve
     assert "That 1 entry with taps of EUR 0.00 must not count" in event.verify(issued["Ben"]["evidence"])
 
 
+@pytest.mark.full
 def test_bar_changes_hands_and_nights_sum_to_the_event(event):
     a, b = event.bars
     a.order(event.guest, BEER)
@@ -112,6 +115,7 @@ def test_bar_changes_hands_and_nights_sum_to_the_event(event):
         assert "is valid" in event.verify(night["Ben"]["evidence"])
 
 
+@pytest.mark.full
 def test_revoked_reader_is_paid_as_in_the_ledger_but_a_thiefs_cash_does_not_count(event):
     a, _ = event.bars
     a.order(event.guest, BEER)
@@ -126,3 +130,23 @@ def test_revoked_reader_is_paid_as_in_the_ledger_but_a_thiefs_cash_does_not_coun
     printed = event.verify(event.issue()["Anna"]["evidence"])
     assert "EUR 4.35 of the amount due, before commission, is from a revoked" in printed
     assert "left out because the device was revoked: 2." in printed
+
+
+@pytest.mark.full
+def test_statement_can_be_verified_although_a_thief_forked_the_bars_logs(event):
+    a, _ = event.bars
+    a.order(event.guest, BEER)
+    money = a.log
+    a.close()
+    control = next(log for log in a.logs if log is not money)
+    cutoff = event.venue.revocation(a.device, (money, money.head_seq), (control, control.head_seq))
+    event.office.append(Kind.REVOCATION, cutoff)
+    a.money, rival = money.fork(1), control.fork(1)
+    event.logs += [a.money, rival]
+    a.order(VOUCHER, FRIES)
+    for _ in control.entries:
+        rival.append(Kind.CLOSE, b"")
+    assert event.due()["Anna"] == 1085
+    printed = event.verify(event.issue()["Anna"]["evidence"])
+    assert "EUR 4.35 of the amount due" in printed
+    assert "(1 of 1 bar nights)" in printed

@@ -163,7 +163,7 @@ def test_signer_cannot_hide_the_last_sale_from_the_bars_close(event, forgery):
 def test_signer_who_also_hides_the_close_is_not_believed(event, forgery):
     del forgery.members[log_member(bytes.fromhex(forgery.bar.close.log))]
     forgery.recompute(event.sold.entries[:-2], close=None)
-    assert "which have not closed: Bar A (night 1)" in forgery.verify(code=0)
+    assert "which have no valid close: Bar A (night 1)" in forgery.verify(code=0)
 
 
 def test_tap_that_the_signer_excludes_is_named(event, forgery):

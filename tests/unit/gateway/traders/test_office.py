@@ -44,6 +44,7 @@ def test_repeated_commands_sign_nothing(event):
     assert (event.signed_by_office(), files(event.out)) == (signed, written)
 
 
+@pytest.mark.full
 def test_payment_can_be_repeated_on_purpose_cancelled_and_recorded_again(event):
     (mistake,) = re.findall(r"cancel-payment (\w+)", event.run("pay", "Anna", "2.00"))
     event.run("pay", "Anna", "2.00", "--again")
@@ -77,6 +78,7 @@ def test_late_entry_gives_a_correction_that_names_the_earlier_statement(event):
     assert not event.issue()["Anna"]["provisional"]
 
 
+@pytest.mark.full
 def test_restored_office_reuses_no_number_and_repeats_no_payment(event, tmp_path):
     shutil.copytree(event.home, tmp_path / "backup")
     event.run("pay", "Anna", "1.00")
@@ -91,6 +93,7 @@ def test_restored_office_reuses_no_number_and_repeats_no_payment(event, tmp_path
     assert (issued["number"], issued["replaces"], issued["due_minor"]) == (2, 1, 985)
 
 
+@pytest.mark.full
 def test_office_that_lacks_the_sales_does_not_replace_a_statement(event):
     event.issue()
     arguments = ("statement", "--out", event.out, "--venue", event.home, "--no-mdns")
@@ -106,6 +109,7 @@ def test_restored_office_that_cannot_catch_up_refuses(tmp_path):
     assert "was restored from a backup" in tapmesh("traders", *arguments, code=2)
 
 
+@pytest.mark.full
 def test_replacement_device_must_be_assigned_before_a_statement(event):
     spare = Stall(event, "bar a")
     spare.order(event.guest, FRIES)
@@ -117,6 +121,7 @@ def test_replacement_device_must_be_assigned_before_a_statement(event):
     assert event.issue()["Anna"]["due_minor"] == 650
 
 
+@pytest.mark.full
 def test_records_of_a_revoked_manager_or_of_a_bar_have_no_effect(event):
     from_bar = event.bars[1].open_log(Lane.CONTROL)
     thief = event.open(event.venue.device("deputy", Role.MANAGER), Lane.CONTROL, [])
@@ -138,6 +143,7 @@ def test_traders_need_rules_4(tmp_path):
     assert "--newest-rules" in TraderEvent(tmp_path, rules=3).run("assign", "Anna", "Bar A", code=2)
 
 
+@pytest.mark.full
 def test_bad_input_is_refused_and_signs_nothing(event):
     signed = event.signed_by_office()
     for arguments, cause in {
@@ -157,6 +163,7 @@ def test_bad_input_is_refused_and_signs_nothing(event):
     assert event.signed_by_office() == signed
 
 
+@pytest.mark.full
 def test_names_stay_text_in_the_page_the_csv_and_the_file_name(event):
     event.run("assign", (name := "=<b>../Käse</b>"), "Bar B")
     issued = event.issue(name, "--texts", "de", "--decimal-comma")[name]
@@ -168,6 +175,7 @@ def test_names_stay_text_in_the_page_the_csv_and_the_file_name(event):
     assert "already exists with other contents" in event.run("statement", name, "--out", event.out, code=2)
 
 
+@pytest.mark.full
 def test_commands_of_the_manual_work(tmp_path, monkeypatch):
     event = TraderEvent(tmp_path)
     for bar in event.bars:
@@ -180,3 +188,11 @@ def test_commands_of_the_manual_work(tmp_path, monkeypatch):
         )
     assert "Statement 1 for Crêpes Marie is valid" in printed
     assert event.due() == {"Crêpes Marie": 1300 - 130 - 25 - 125_000, "Taco Truck": 8000}
+
+
+@pytest.mark.full
+def test_number_that_another_office_used_too_is_reported(event):
+    event.issue()
+    rival = IssuedStatement(1, "Anna", 1, date(2031, 7, 5), 0, bytes(32), Amounts())
+    event.office.append(Kind.TRADER_STATEMENT, rival.encode())
+    assert "statement number 1 was used twice" in event.overview()["warnings"][0]
