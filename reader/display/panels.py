@@ -122,6 +122,9 @@ def steady_panel(
     if panel := payment_panels.open_order_panel(phase, currency, abilities, new_orders, state.pending_payment):
         return panel
     match phase:
+        case Unfinished(intent=waiting) | Armed(basket=Basket(order=None) as waiting) if abilities.is_antenna_lost:
+            amount, staff = _amount(waiting.amount_minor, currency), _("Reconnect the NFC reader, or cancel.")
+            return Panel(Light.AMBER, _("NO NFC READER"), amount, _("One moment, please."), staff, (Choice.CANCEL,))
         case Idle():
             return _idle(state, currency, abilities, obstacle, backlog)
         case Armed():

@@ -104,6 +104,7 @@ def test_install_script_creates_the_user_the_units_and_their_manuals(
     owner, *written = output_of(*unshare, "sh", "-ec", INSTALL_IN_OVERLAYS, "-", tmp_path, script, cwd=built).split()
     assert owner == "tapmesh"
     assert {"/etc/modprobe.d/tapmesh-nfc.conf", "/etc/udev/rules.d/60-tapmesh-nfc.rules"} <= set(written)
+    assert "/usr/share/polkit-1/rules.d/60-tapmesh-pcsc.rules" in written
     for unit in (TREE / "packaging" / "systemd").glob("tapmesh-*"):
         manuals = re.findall(r"Documentation=file:(\S+)", unit.read_text(encoding="utf-8"))
         assert {f"/etc/systemd/system/{unit.name}", *manuals} <= set(written)

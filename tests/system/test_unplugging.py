@@ -13,7 +13,7 @@ from tests.support.hardware.nfc_reader import bar, outcome, venue
 from tests.support.hardware.radio import Memory
 from tests.support.hardware.serial_board import PtyBoard
 from tests.support.hardware.wristbands import until_gone
-from tests.support.processes.commands import READER, STATUS
+from tests.support.processes.commands import READER, STALL, STATUS
 from tests.support.processes.deployment import LOCAL_OPTIONS
 from tests.support.processes.programs import Program, run
 
@@ -77,3 +77,18 @@ def test_reader_takes_cash_without_its_pn532_and_finishes_an_interrupted_tap(bar
 def test_malformed_device_path_is_not_waited_for(bar):
     refused = run(READER, "run", "--dir", bar.directory, "--device", "pscs", "--wait-for-device", *LOCAL_OPTIONS)
     assert refused.returncode == 2 and "invalid NFC reader path" in refused.stderr
+
+
+def test_stall_opens_without_its_saved_reader_but_not_without_a_new_one(stack, tmp_path):
+    pty, options = PtyBoard(tmp_path / "port"), ("open", tmp_path / "stall", "--json", "--no-browser", "--screen", "0")
+    stack.callback(pty.unplug)
+    device = ("--name", "Crêpes", "--device", f"tty:{pty.path}:pn532")
+    assert run(STALL, *options, *device).returncode == 2
+    pty.plug_in()
+    with Program(STALL, *options, *device) as stall:
+        stall.until("screen")
+        stall.quit()
+    pty.unplug()
+    with Program(STALL, *options) as stall:
+        stall.until("nfc_lost")
+        stall.request("float 100", "drawer")

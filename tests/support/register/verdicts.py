@@ -63,11 +63,20 @@ def _of_scenarios():
 
 
 def without_nfc_reader():
-    """Return the panels of an idle register and of a sale while the NFC reader is unplugged."""
-    counter, lost = World().counter("bar A"), Abilities(has_antenna=False, is_antenna_lost=True)
-    idle = steady_panel(counter.machine, EUR, lost)
-    ring(counter, BEER)
-    return idle, steady_panel(counter.machine, EUR, lost)
+    """Return the panels while the NFC reader is unplugged: idle, a sale, a top-up and a torn tap."""
+    world, lost = World(), Abilities(has_antenna=False, is_antenna_lost=True)
+    counter = world.counter("bar A")
+    steps = (
+        lambda: None,
+        lambda: ring(counter, BEER),
+        lambda: counter.ring(Operation.TOP_UP, 2000),
+        lambda: (ring(counter, BEER), counter.hold(world.chip(), away_after_write=True)),
+    )
+    panels = []
+    for step in steps:
+        step()
+        panels.append(steady_panel(counter.machine, EUR, lost))
+    return panels
 
 
 def _of_notices():

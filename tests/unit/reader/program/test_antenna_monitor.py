@@ -29,6 +29,11 @@ async def test_each_cause_is_announced_once_per_loss(autojump_clock, nursery):
 
 
 def test_screen_names_the_problem_and_offers_other_payments():
-    idle, sale = without_nfc_reader()
+    idle, sale, *_ = without_nfc_reader()
     assert idle.title == "NO NFC READER" and "sale" in idle.choices and "topup" not in idle.choices
     assert "the NFC reader is disconnected" in sale.staff and "cash" in sale.choices and "Tap" not in sale.attendee
+
+
+def test_order_that_only_a_wristband_can_finish_asks_for_the_reader():
+    for panel in without_nfc_reader()[2:]:
+        assert (panel.title, panel.choices) == ("NO NFC READER", ("cancel",)) and "Reconnect" in panel.staff
