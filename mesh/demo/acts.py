@@ -54,6 +54,7 @@ class CloneDemo:
     """Set if a phone carries the logs instead of a courier device."""
     waits_for_phone: bool = False
     """True if a person is watching who could scan the QR code."""
+    keyed: bool = False
     observed: DemoObservations = field(default_factory=DemoObservations)
     readers: dict[str, ChildProcess] = field(default_factory=dict)
     _price_index: int = 0

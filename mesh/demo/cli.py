@@ -32,6 +32,7 @@ from mesh.shell.system.output import Output
 @click.option(
     "--fiscal", is_flag=True, help="Run the fiscal demo instead: French tax reporting through a day-long outage."
 )
+@click.option("--keyed", is_flag=True, help="Use keyed wristbands, so that the clone is declined at its first tap.")
 @click.option("--watch", is_flag=True, help="Keep the venue running with its live dashboard, until Ctrl-C.")
 @click.option("--verbose", "-v", is_flag=True, help="Also show each process's log; on a terminal, as live panels.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
@@ -41,8 +42,17 @@ from mesh.shell.system.output import Output
     default=Path(),
     help="Directory for case.cbor and venue.pem.  [default: current directory]",
 )
-def demo(
-    seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, watch: bool, verbose: bool, as_json: bool
+def demo(  # noqa: PLR0913 - one parameter per option
+    seed: int,
+    out: Path,
+    *,
+    no_courier: bool,
+    phone: bool,
+    fiscal: bool,
+    keyed: bool,
+    watch: bool,
+    verbose: bool,
+    as_json: bool,
 ) -> None:
     """Run a demo event on this machine, in which a cloned wristband is caught offline.
 
@@ -59,6 +69,8 @@ def demo(
         raise click.UsageError("--phone and --no-courier cannot be combined")
     if watch and (fiscal or phone or no_courier):
         raise click.UsageError("--watch cannot be combined with --fiscal, --phone or --no-courier")
+    if keyed and (fiscal or phone or no_courier or watch):
+        raise click.UsageError("--keyed cannot be combined with --fiscal, --phone, --no-courier or --watch")
     if watch:
         with exit_on_error():
             trio.run(watch_demo, seed, stage, Output(as_json))
@@ -69,7 +81,7 @@ def demo(
     is_interactive = sys.stdout.isatty() and not as_json
     phone_at = (local_address() if is_interactive else LOOPBACK) if phone else None
     with exit_on_error():
-        work = partial(play_demo, seed, stage, with_courier=not no_courier, phone_at=phone_at)
+        work = partial(play_demo, seed, stage, with_courier=not no_courier, phone_at=phone_at, keyed=keyed)
         result = run_interruptible(work)
         if result.proof is not None:
             (out / "case.cbor").write_bytes(result.proof)

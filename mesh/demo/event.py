@@ -16,6 +16,7 @@ from mesh.core.kinds import Role
 from mesh.demo.processes import DemoFailed, run
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.key_rollout import turn_on
 from mesh.shell.office.venue import accept_response, build_bootstrap, enrol
 from mesh.shell.storage.bootstrap import import_bootstrap
 
@@ -98,16 +99,19 @@ def plan_event(directory: Path, seed: int) -> DemoEvent:
     )
 
 
-async def set_up(event: DemoEvent) -> None:
+async def set_up(event: DemoEvent, *, keyed: bool = False) -> None:
     """Create the venue and the wristbands, enrol every device and distribute the certificates."""
     venue = str(event.directory / "venue")
     zones = ("--zone", NORTH, "--zone", SOUTH)
     await run(
         "venue", "init", venue, "--name", "Riverside", "--currency", CURRENCY, *zones, "--per-tap-cap", PER_TAP_CAP
     )
+    if keyed:
+        await turn_on(Path(venue))
     async with trio.open_nursery() as nursery:
         for wristband in event.wristbands:
-            nursery.start_soon(run, "wristband", "new", str(wristband.image), "--serial", wristband.serial)
+            chip = ("--chip", "ntag424") if keyed else ("--serial", wristband.serial)
+            nursery.start_soon(run, "wristband", "new", str(wristband.image), *chip)
         await _enrol_devices(event, Path(venue))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
@@ -15,6 +15,7 @@ import trio
 from mesh.demo.acts import READERS, CloneDemo, read_ledger
 from mesh.demo.event import LOOPBACK, DemoEvent, format_money, plan_event, set_up
 from mesh.demo.figures import count_lost_entries, double_spends, export_proofs, read_reader_logs, read_replica_digest
+from mesh.demo.keyed_acts import clone_fails, original_pays, phone_fails
 from mesh.demo.phone import open_proxy
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup
 from mesh.demo.stage import Stage, open_stage
@@ -34,27 +35,31 @@ class DemoResult:
     root_pem: bytes
 
 
-async def play_demo(seed: int, stage: Stage, *, with_courier: bool, phone_at: str | None = None) -> DemoResult:
+async def play_demo(
+    seed: int, stage: Stage, *, with_courier: bool, phone_at: str | None = None, keyed: bool = False
+) -> DemoResult:
     """Run the demo in a temporary directory. Raises :class:`DemoFailed` if an act cannot complete.
 
     With `phone_at`, a phone connects to that local address and replaces the courier. On loopback, a browser stands in.
     """
-    async with create_event(seed, stage) as event:
+    async with create_event(seed, stage, keyed=keyed) as event:
         async with open_processes(stage) as children:
-            demo = CloneDemo(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK)
+            demo = CloneDemo(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK, keyed=keyed)
             async with open_proxy(phone_at) if phone_at else nullcontext() as demo.proxy:
                 await _run_acts(demo)
         return await _evaluate(demo)
 
 
 @asynccontextmanager
-async def create_event(seed: int, stage: Stage) -> AsyncIterator[DemoEvent]:
+async def create_event(seed: int, stage: Stage, *, keyed: bool = False) -> AsyncIterator[DemoEvent]:
     """Create the venue in a temporary directory, which is deleted after the block."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
         event = plan_event(Path(scratch), seed)
         stage.act("0. The office creates the event")
-        await set_up(event)
+        await set_up(event, keyed=keyed)
         stage.narrate("Each device generates its own keys and receives a certificate.")
+        if keyed:
+            stage.narrate("Keyed wristbands are on: the till writes the event's keys to each at its first top-up.")
         yield event
 
 
@@ -71,8 +76,15 @@ async def open_processes(stage: Stage) -> AsyncIterator[ProcessGroup]:
 
 
 async def _run_acts(demo: CloneDemo) -> None:
-    acts = [demo.open_bars, demo.clone_spends, demo.third_bar, demo.kill_and_settle]
-    if demo.with_courier:
+    acts: list[Callable[[], Awaitable[None]]] = [
+        demo.open_bars,
+        demo.clone_spends,
+        demo.third_bar,
+        demo.kill_and_settle,
+    ]
+    if demo.keyed:
+        acts[1:3] = (partial(act, demo) for act in (clone_fails, phone_fails, original_pays))
+    elif demo.with_courier:
         acts.insert(2, demo.courier_walks if demo.proxy is None else demo.phone_walks)
     for act in acts:
         await act()
@@ -156,7 +168,12 @@ async def _evaluate(demo: CloneDemo) -> DemoResult:
         "every device has the same balances": all(replica.accounts == replicas[0].accounts for replica in replicas),
         "nothing was quarantined": not ledger["set_aside"] and not ledger["contested"],
     }
-    checks |= _courier_checks(figures, demo) if demo.with_courier else _control_checks(demo)
+    if demo.keyed:
+        figures["declined_at_first_tap"] = not observed.clone_tap_green
+        checks["the clone was declined at its first tap"] = not observed.clone_tap_green
+        checks["the clone cost nothing"] = not spends and figures["clone_cost_minor"] == 0
+    else:
+        checks |= _courier_checks(figures, demo) if demo.with_courier else _control_checks(demo)
     failed = [name for name, passed in checks.items() if not passed]
     figures["ok"] = not failed
     proof = proofs[0] if demo.with_courier and len(proofs) == 1 else None

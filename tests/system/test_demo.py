@@ -63,6 +63,14 @@ def test_without_a_courier_the_third_tap_goes_green(tmp_path: Path) -> None:
     assert not (tmp_path / "case.cbor").exists()
 
 
+@pytest.mark.long
+@pytest.mark.soak
+def test_keyed_clone_is_declined_at_its_first_tap(tmp_path):
+    figures = play(tmp_path, "--keyed")
+    assert (figures["declined_at_first_tap"], figures["clone_cost_minor"], figures["double_spends"]) == (True, 0, [])
+    assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
+
+
 @pytest.mark.full
 def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
     command = [sys.executable, "-m", "mesh", "demo"]
