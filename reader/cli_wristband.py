@@ -16,11 +16,16 @@ from mesh.commands.output import exit_on_error
 from reader.chips.hidden_state import FACTORY_STATE
 from reader.chips.image import BadImage, blank_image, load_image, newest_seq, save_image, slot_records
 from reader.chips.timing import LAYOUTS, Chip, whole_tap
+from reader.cli_office import personalise, reset
 
 
 @click.group()
 def wristband() -> None:
-    """Create, emulate, clone and roll back NFC wristbands."""
+    """Personalise and reset NFC wristbands, or emulate, clone and roll them back."""
+
+
+wristband.add_command(personalise)
+wristband.add_command(reset)
 
 
 _IMAGE = click.Path(path_type=Path, dir_okay=False)

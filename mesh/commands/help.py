@@ -9,7 +9,7 @@ import click
 COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
     "Getting started": {
         "demo": "Run a demo event in which a cloned wristband is caught offline.",
-        "wristband": "Emulate an NFC wristband on this machine.",
+        "wristband": "Emulate an NFC wristband; personalise or reset real ones.",
         "completion": "Print the completion script for bash, zsh or fish.",
     },
     "Venue office": {
@@ -156,6 +156,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh wristband new band.json",
         "tapmesh wristband run --port 54321 --image band.json",
         "tapmesh wristband clone band.json forged.json",
+        "tapmesh wristband personalise --device usb --venue ./event",
     ),
 }
 """Examples per command group; a test parses them. Lines without `tapmesh` are input to the running program."""

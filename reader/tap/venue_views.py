@@ -68,7 +68,10 @@ class VenueViews:
         if config is not self._document or self._lacks_card_key or has_new_keys:
             # Cached, because one tap reads the terms a dozen times.
             card_mac_key = None if config is None else self._views.card_mac_key(config)
-            self._document, self._terms = config, None if config is None else _terms(config, card_mac_key, chip_keys)
+            self._document, self._terms = (
+                config,
+                None if config is None else venue_terms(config, card_mac_key, chip_keys),
+            )
             self._lacks_card_key = card_mac_key is None and config is not None and config.takes_small_chips
         return self._terms
 
@@ -178,7 +181,7 @@ def writer_name(views: DeviceViews, record: bytes) -> str:
     return join_with_word(_("or"), names) or _("an unknown device")
 
 
-def _terms(config: VenueConfig, card_mac_key: bytes | None, chip_keys: ChipKeys | None) -> VenueTerms:
+def venue_terms(config: VenueConfig, card_mac_key: bytes | None, chip_keys: ChipKeys | None) -> VenueTerms:
     return VenueTerms(
         config.event,
         config.card_id_key,
