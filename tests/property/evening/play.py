@@ -193,6 +193,9 @@ class Evening:
             station.record(Counter(card=change), "top_ups", adjustment="void")
             if not loaded:  # The card was not refunded, and a new top-up put the money back.
                 station.record(Counter(card=-change), "top_ups")
+            elif not visit.completed:  # Staff refunded the card by hand, and confirm that when the till asks.
+                for line in ("card", "charged") * 2:  # A power cut may undo the first answer.
+                    await station.host.type(line)
             self.seen["void by card" if loaded else "void put back"] += 1
             self._note_top_up(station, band, amount if loaded else -change, 0)
         else:

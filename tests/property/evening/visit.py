@@ -126,6 +126,8 @@ class Visit:
                 self._is_over = self.completed = True
             case "cancelled" | "part_credited":
                 self.moved.subtract(stated_payments(screen.text.partition("Refund ")[2]))
+                if "refund it on the card terminal" in screen.text:
+                    self.moved["card"] -= cents(re.search(rf"EUR ({AMOUNT}) cancelled", screen.text)[1])
                 if "Return the voucher" in screen.text:
                     self.moved["voucher"] = 0
                 self.cancelled_in_ledger, self._is_over = screen.name == "part_credited", True
