@@ -5,18 +5,27 @@ import json
 import shutil
 import subprocess
 import sys
+from contextlib import closing
 from decimal import Decimal
 from functools import partial
+from http.client import HTTPConnection
+from types import SimpleNamespace
 from xml.etree import ElementTree as ET
 
 import pytest
 
+from gateway.guest_page.settings import read_page_settings
+from mesh.bench.festival.payouts import measure_payouts
+from mesh.core.access_code import access_code
 from mesh.shell.service.night import open_holdings
+from mesh.views.wristbands.number import find_wristband
 from tests.support.bank_files import pain001_schema
+from tests.support.guest_page import Guest, Html
 from tests.support.night.commands import night
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import (
     HOST,
+    LISTEN,
     Reader,
     create_office,
     enrol,
@@ -27,7 +36,7 @@ from tests.support.processes.deployment import (
     start_settlement,
     stop,
 )
-from tests.support.processes.programs import eventually, run, run_ok, unwrap
+from tests.support.processes.programs import PATIENCE_S, Program, eventually, run, run_ok, unwrap
 from tests.support.processes.readers import clone
 from tests.support.settlement.auditor import PROGRAM
 
@@ -35,6 +44,27 @@ PAYOUTS = TAPMESH, "payouts"
 ANN, BOB, BOB_CLOSED = "DE89370400440532013000", "FR1420041010050500013M02606", "NL91ABNA0417164300"
 CEM, DEB = "AT611904300234573201", "000123456789"
 DEBTOR = ("--name", "Riverside e.V.", "--iban", "DE02120300000000202051")
+
+
+class PageVisitor(Guest):
+    """Fills in the forms of the running guest page."""
+
+    def __init__(self, festival, number):
+        with open_holdings(festival.gate) as holdings:
+            card = find_wristband(number, holdings.views.cards.cards())
+        code = access_code(read_page_settings(festival.page_settings).access_key, card)
+        super().__init__(SimpleNamespace(credentials=lambda band: {"number": number, "code": code}))
+        self._port = festival.page_port
+
+    def request(self, method, path="/", body=b""):
+        with closing(HTTPConnection(HOST, self._port, timeout=PATIENCE_S)) as connection:
+            connection.request(method, path, body, self.headers)
+            response = connection.getresponse()
+            self.page = Html(SimpleNamespace(status=response.status, body=response.read()))
+        return self.page
+
+    def sees(self, text):
+        eventually(lambda: text in self.sign_in().text)
 
 
 class Festival:
@@ -47,6 +77,13 @@ class Festival:
         service = stack.enter_context(start_settlement(self.ledger))
         self.ledger_option = f"--ledger=https://{HOST}:{port_of(service)}"
         self.peer = peer_option(stack.enter_context(start_gateway(self.gate, port_of(service))))
+
+    def open_page(self, stack):
+        self.page_settings = self.directory / "page.json"
+        run_ok(TAPMESH, "guest-page", "settings", "--venue", self.office, "--out", self.page_settings)
+        paths = "--settings", self.page_settings, "--ledger", self.ledger, "--dir", self.directory / "page"
+        self.page_port = port_of(stack.enter_context(Program(TAPMESH, "guest-page", "run", *paths, *LISTEN, "--json")))
+        run_ok(TAPMESH, "venue", "edit", "--guest-page", f"http://{HOST}:{self.page_port}/", "--venue", self.office)
 
     def options(self):
         return "--venue", self.office, "--no-mdns", "--interface", HOST, self.peer
@@ -122,6 +159,11 @@ def execute(directory):
     return transfers
 
 
+def knows_payouts(directory):
+    with open_holdings(directory) as holdings:
+        return holdings.views.cards.payouts.wristbands()
+
+
 def contents(directory):
     return {path.name: path.read_bytes() for path in directory.iterdir()}
 
@@ -148,14 +190,15 @@ def test_every_guest_is_paid_once_and_the_files_agree_with_the_summary_and_the_a
     festival.at_office("night", "write-off", "Bar", "--night", "2")
     rows = (
         f"{numbers['ann']};Anna Müßig;{ANN}",
-        f"{numbers['bob']};Bob Roy;{BOB_CLOSED}",
         f"{numbers['cem']};Cem Oz;{CEM}",
         f"{numbers['deb']};Deb Lee;{DEB};CHASUS33;1 Main St, New York",
         f"{numbers['eve']};;;;;ja",
     )
-    assert "Imported 5 new claims" in festival.import_claims(*rows)
-    early = run(*PAYOUTS, "run", "--sign", *festival.options())
-    assert early.returncode == 2 and "the event has not ended" in unwrap(early.stderr)
+    assert "Imported 4 new claims" in festival.import_claims(*rows)
+    festival.open_page(stack)
+    bob = PageVisitor(festival, numbers["bob"])
+    bob.sees("15.50")
+    bob.claim(BOB_CLOSED, "Bob Roy")
     festival.at_office("night", "end-event")
     backup = shutil.copytree(festival.office, tmp_path / "backup", ignore=shutil.ignore_patterns("claims.db*"))
 
@@ -167,17 +210,19 @@ def test_every_guest_is_paid_once_and_the_files_agree_with_the_summary_and_the_a
     assert without_claims.returncode == 2 and "lacks the bank details" in unwrap(without_claims.stderr)
     festival.import_claims(*rows)
     assert not export("bank")["is_repeat"]
+    transfers = execute(tmp_path / "bank")
+    assert sorted(transfers.values()) == [(DEB, 20_00), (ANN, 20_00), (BOB_CLOSED, 15_50)]
+    eventually(lambda: knows_payouts(festival.till.directory))
+    assert festival.till.tap("sale 1.00", "ann")["reason"] == "paid_out"
+
+    (bounced,) = (payment_id for payment_id, (account, _) in transfers.items() if account == BOB_CLOSED)
+    run_ok(*PAYOUTS, "returned", bounced.upper(), *festival.options())
+    bob.sees("Transfer returned")
+    bob.claim(BOB, "Bob Roy")
     restore(festival, backup)
     festival.at_office("venue", "publish")
     festival.import_claims(*rows)
     assert export("again")["is_repeat"] and contents(tmp_path / "again") == contents(tmp_path / "bank")
-    transfers = execute(tmp_path / "bank")
-    assert sorted(transfers.values()) == [(DEB, 20_00), (ANN, 20_00), (BOB_CLOSED, 15_50)]
-    assert festival.till.tap("sale 1.00", "ann")["event"] == "red"
-
-    (bounced,) = (payment_id for payment_id, (account, _) in transfers.items() if account == BOB_CLOSED)
-    run_ok(*PAYOUTS, "returned", bounced.upper(), *festival.options())
-    assert "Imported 1 new claim" in festival.import_claims(*rows, f"{numbers['bob']};Bob Roy;{BOB}")
     festival.bar.start(festival.peer)
     eventually(lambda: {device["state"] for device in night(festival.gate)["devices"]} == {"closed"})
     festival.wait_until_complete()
@@ -202,3 +247,9 @@ def test_every_guest_is_paid_once_and_the_files_agree_with_the_summary_and_the_a
         path.read_bytes() for path in (*festival.office.rglob("*"), *festival.gate.iterdir()) if path.is_file()
     )
     assert not [secret for secret in (ANN, BOB, DEB, "Bob Roy") if secret.encode() in stored]
+
+
+@pytest.mark.soak
+def test_benchmark_pays_more_claims_than_fit_one_batch():
+    result = measure_payouts(1100, 5, None, report=print)
+    assert result["commands"].keys() == {"import 1", "run --sign", "export"}

@@ -117,7 +117,8 @@ class Claims:
         With `paid_before_ms`, only wristbands whose last payout was released before that time are affected.
         """
         fetched, groups, payouts = self.fetch(), by_wristband(self.store.load()), views.cards.payouts
-        cards = list(groups) if numbers is None else [find_wristband(number, groups) for number in numbers]
+        known = {*groups, *views.cards.cards()}
+        cards = list(groups) if numbers is None else [find_wristband(number, known) for number in numbers]
         if paid_before_ms is not None:
             cards = [card for card in cards if _was_paid_before(views, card, paid_before_ms)]
         for card in cards:
@@ -126,7 +127,7 @@ class Claims:
                     f"run {short_id(payout.body.run)} still needs the claim for wristband {wristband_number(card)}. "
                     "Export or cancel the run first. Nothing was erased"
                 )
-        ids = {one.claim.id for card in cards for one in groups[card]}
+        ids = {one.claim.id for card in cards for one in groups.get(card, ())}
         ids.update(fetched.unreadable if numbers is None and paid_before_ms is None else ())
         if self.page:
             self.page.erase_claims(sorted(ids))  # First, or the next fetch would bring them back.

@@ -121,6 +121,7 @@ def test_competing_claims_are_held_until_one_is_chosen_and_can_be_erased_everywh
     assert "Erased 0 claims" in ended.run("erase", "--paid-before=2020-01-01")
     claim_id = bytes.fromhex(ended.claims()["3000"]["claim"])
     assert "Erased 2 claims" in ended.run("erase", "--paid-before=2999-01-01")
+    assert "Erased 0 claims" in ended.run("erase", ended.number)
     assert not any(claim_id in path.read_bytes() for path in ended.venue.glob("claims.db*"))
     assert "lacks the bank details" in ended.export(code=2)
 
