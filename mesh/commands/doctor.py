@@ -25,6 +25,7 @@ _BUILT_IN_CHECKS: Final[tuple[DoctorCheck, ...]] = (
     device.check_settings,
     device.check_stores,
     device.check_venue,
+    device.check_chip_keys,
     device.check_peers_seen,
     device.check_clock,
     device.check_disk,

@@ -10,12 +10,19 @@ from typing import Final
 from mesh.core.bundle_key import KeyName, open_boxes
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.shell.identity.keys import LINK_KEY_FILE, Identity, load_private_key
+from mesh.shell.system.alerts import Alert
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.membership.bundle_keys import BundleKeysView
 
 WRISTBAND_KEY_GENERATION: Final = 1
 """The wristband key is never rotated during an event, because that would invalidate every wristband."""
+MISSING_KEY_ALERT: Final = Alert(
+    "wristband keys",
+    "a wristband key has not arrived, so this device declines some keyed wristbands or cannot personalise new ones",
+    "run 'tapmesh venue publish' at the office, then let this device sync or send a courier",
+    blocking=True,
+)
 
 
 def decrypt_keys(identity: Identity, view: BundleKeysView) -> dict[KeyName, bytes]:

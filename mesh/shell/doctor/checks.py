@@ -11,18 +11,20 @@ import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import Role
 from mesh.core.revocation import Revocations
 from mesh.errors import LocalError, StorageError, TapmeshError
+from mesh.shell.devices.sealed_keys import load_link_seed
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.service.settings import DeviceSettings, read_settings
 from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.output import Json
 from mesh.views.config.document import VenueConfig
+from mesh.views.membership.chip_keys import ChipKeyring
 from mesh.views.membership.devices import DevicesView
 
 
@@ -65,6 +67,7 @@ class StoreSummary:
     authors: set[str]
     """Names of the other devices whose logs are here."""
     newest: NewestEntry | None
+    lacks_chip_keys: bool = False
 
 
 @dataclass
@@ -141,6 +144,7 @@ def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
             if genesis.certificate.serial != own_serial
         }
         times = [NewestEntry(name, state.last_ms[log_id]) for log_id, name in others.items() if log_id in state.last_ms]
+        keyring = ChipKeyring(views.venue, views.chip_keys, identity.certificate, partial(load_link_seed, identity))
         return StoreSummary(
             views.trust.revocations,
             views.venue.document(),
@@ -149,6 +153,7 @@ def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
             state.entries,
             set(others.values()),
             max(times, key=lambda entry: entry.time_ms, default=None),
+            bool(keyring.missing()),
         )
 
 

@@ -21,6 +21,7 @@ import apsw
 from mesh.core.kinds import Role
 from mesh.core.text import format_count, printable
 from mesh.errors import LocalError, StorageError, TapmeshError
+from mesh.shell.devices.sealed_keys import MISSING_KEY_ALERT
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
 from mesh.shell.identity.enrolment import REQUEST_FILE
 from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
@@ -156,6 +157,13 @@ def check_venue(device: ExaminedDevice) -> list[Diagnosis]:
         message = f"{text}. This configuration predates this device's enrolment"
         return [Diagnosis("venue", Severity.REMARK, message, todo, facts)]
     return [Diagnosis("venue", Severity.GOOD, text, facts=facts)]
+
+
+def check_chip_keys(device: ExaminedDevice) -> list[Diagnosis]:
+    """Report a missing wristband key. A running program reports that among its warnings."""
+    if isinstance(device.stored, TapmeshError) or not device.stored.lacks_chip_keys or device.running is not None:
+        return []
+    return [Diagnosis(MISSING_KEY_ALERT.code, Severity.BAD, MISSING_KEY_ALERT.text, MISSING_KEY_ALERT.todo)]
 
 
 def check_peers_seen(device: ExaminedDevice) -> list[Diagnosis]:

@@ -9,6 +9,8 @@ from mesh.core.chip_keys import derive_secret
 from mesh.core.kinds import Role
 from mesh.shell.devices.device import open_device
 from mesh.shell.devices.rules_version import announce_rules_version
+from mesh.shell.doctor.checks import ExaminedDevice
+from mesh.shell.doctor.device import check_chip_keys
 from mesh.shell.office.authority import AuthorityRestored, open_authority
 from mesh.shell.office.chip_keys import office_keys
 from mesh.shell.office.key_rollout import KeysRefused, read_key_status, rotate, turn_off, turn_on
@@ -164,10 +166,11 @@ async def test_a_device_reports_a_missing_key_until_it_arrives(tmp_path):
     await office.carry("bar")
 
     async def problems():
+        when_stopped = [one.name for one in check_chip_keys(ExaminedDevice(office.path("bar"), None, 0))]
         async with open_device(office.path("bar")) as device:
             report_missing_keys(device)
-            return [one.code for one in (*device.alerts.current(), *device.faults.current())]
+            return [*when_stopped, *(one.code for one in (*device.alerts.current(), *device.faults.current()))]
 
-    assert await problems() == ["wristband keys", "key_missing"]
+    assert await problems() == ["wristband keys", "wristband keys", "key_missing"]
     await office.update("bar")
     assert await problems() == []
