@@ -10,11 +10,12 @@ from gateway.guest_page.attempts import FAILURES_IN_A_BURST, SECONDS_PER_FAILURE
 from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.cli import guest_page
 from gateway.guest_page.settings import read_page_settings
+from mesh.commands.venue import venue
 from mesh.core.access_code import access_link
 from mesh.errors import LocalError
 from mesh.shell.office.guest_page import office_token
 from tests.support.factory import Wristband
-from tests.support.guest_page import IBAN, Guest
+from tests.support.guest_page import IBAN, Guest, create_office
 
 WRONG = {"code": "00000-00000"}
 
@@ -137,3 +138,14 @@ def test_claims_of_another_event_are_left_alone(tmp_path):
     ClaimStore(tmp_path, b"one").close()
     with pytest.raises(LocalError, match="another event"):
         ClaimStore(tmp_path, b"other")
+
+
+def test_address_is_normalised_and_can_be_removed(tmp_path):
+    def edit(address):
+        return CliRunner().invoke(venue, ["edit", f"--venue={tmp_path / 'event'}", "--guest-page", address]).output
+
+    create_office(tmp_path / "event")
+    assert "Guest page: https://example.org/balance/" in edit("Example.org/balance")
+    assert "Not published yet" not in edit("https://example.org/balance/"), "the same address is no change"
+    assert "needs an HTTPS address" in edit("http://example.org")
+    assert "Guest page" not in edit("")
