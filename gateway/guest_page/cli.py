@@ -70,7 +70,7 @@ def _parse_networks(_context: click.Context, _parameter: click.Parameter, texts:
     show_envvar=True,
     help="The settlement service's settlement.db, its directory, or postgresql://USER@HOST/DATABASE. It is only read.",
 )
-@click.option("--dir", "directory", type=DIRECTORY, required=True, help="The page's own directory, for the claims.")
+@click.option("--dir", "state", type=DIRECTORY, required=True, help="The page's own directory, for the claims.")
 @click.option(
     "--listen",
     "endpoint",
@@ -91,11 +91,11 @@ def _parse_networks(_context: click.Context, _parameter: click.Parameter, texts:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line.")
 def run(
-    settings_file: Path, ledger_address: str, directory: Path, endpoint: Endpoint, proxies: list[Network], as_json: bool
+    settings_file: Path, ledger_address: str, state: Path, endpoint: Endpoint, proxies: list[Network], as_json: bool
 ) -> None:
     """Serve the guest page until stopped (Ctrl-C). Put a reverse proxy with HTTPS in front of it."""
     queue_standard_output(as_json=as_json)
-    with exit_on_error(), open_site(read_page_settings(settings_file), ledger_address, directory) as site:
+    with exit_on_error(), open_site(read_page_settings(settings_file), ledger_address, state) as site:
         freeze_loaded_objects()
         trio.run(_serve, GuestServer(site, proxies, log_to_stderr), endpoint, Output(as_json))
 

@@ -82,7 +82,8 @@ def test_unit_runs_a_valid_command_in_its_state_directory(name: str) -> None:
         command = command.get_command(click.Context(command), words.pop(0))
     assert command is not None
     given = command.make_parser(click.Context(command)).parse_args(words)[0]
-    assert str(given["directory"]) == f"/var/lib/{service['StateDirectory'][0].replace('%i', 'bar-a')}"
+    (directory,) = (option.name for option in command.params if {"--dir", "directory"} & {*option.opts, option.name})
+    assert str(given[directory]) == f"/var/lib/{service['StateDirectory'][0].replace('%i', 'bar-a')}"
 
 
 @pytest.mark.parametrize("name", SERVICES)
