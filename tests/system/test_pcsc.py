@@ -13,8 +13,9 @@ from reader.chips.image import blank_image
 from reader.chips.profile import ChipLost, NoReaderDevice
 from reader.chips.radio import LazyRadio, open_hardware
 from reader.chips.timing import Chip
+from tests.support.hardware.keyed_acceptance import run_acceptance
 from tests.support.hardware.nfc_reader import bar, outcome, venue
-from tests.support.hardware.pcsc import ACR1252U, pcscd
+from tests.support.hardware.pcsc import ACR1252U, Slot, pcscd
 from tests.support.hardware.radio import Memory, find
 from tests.support.hardware.wristbands import until_gone
 from tests.support.processes.commands import DOCTOR, READER
@@ -69,6 +70,13 @@ def test_reader_sells_through_a_torn_tap_and_a_restart_of_pcscd(pcscd, bar, stac
     with pcscd.presenting(band):
         assert outcome(reader)["balance_minor"] == 1250
     reader.quit()
+
+
+@pytest.mark.long
+@pytest.mark.proves("C10")
+def test_keyed_wristbands_resist_phones_copies_and_a_stolen_reader_over_pcsc(pcscd, tmp_path, stack):
+    pcscd.start()
+    run_acceptance(tmp_path, stack, (Slot(pcscd, 0), Slot(pcscd, 1)))
 
 
 @pytest.mark.parametrize("model", [ACR1252U, "ACS ACR122U PICC Interface"])

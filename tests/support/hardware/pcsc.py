@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from reader.chips.emulator import activate_chip
+from reader.chips.image import load_image, save_image
 from reader.chips.pcsc_library import Context, SlotState
 from reader.chips.timing import LAYOUTS
 from tests.support.hardware.radio import Memory
@@ -70,18 +71,18 @@ class Pcscd:
             self.process.wait(PATIENCE_S)
             self.process = None
 
-    def until_empty(self):
+    def until_empty(self, slot=0):
         """Wait until pcscd, which polls vpcd, has noticed a removal."""
         with closing(Context()) as context:
-            name, state = context.reader_names()[0], SlotState()
+            name, state = context.reader_names()[slot], SlotState()
             while (state := context.wait_for_change(name, known := state, PATIENCE_S * 1000)).has_card:
                 assert state is not known, "the wristband was not removed"
 
     @contextmanager
-    def presenting(self, band, intercept=lambda command, respond: respond(command)):
+    def presenting(self, band, intercept=lambda command, respond: respond(command), slot=0):
         """Hold a wristband on the reader. It leaves early if `intercept` returns None instead of a response."""
         with self.namespace.entered():
-            connection = socket.create_connection(("127.0.0.1", PORT), PATIENCE_S)
+            connection = socket.create_connection(("127.0.0.1", PORT + slot), PATIENCE_S)
         connection.settimeout(None)
         thread = threading.Thread(target=_serve, args=(connection, Firmware(band, intercept)), daemon=True)
         thread.start()
@@ -92,6 +93,28 @@ class Pcscd:
                 connection.shutdown(socket.SHUT_RDWR)
             thread.join(PATIENCE_S)
             connection.close()
+
+
+class Slot:
+    """One of vpcd's two slots, as an antenna for image files."""
+
+    def __init__(self, daemon, number):
+        self._daemon, self._number, self.device = daemon, number, f"pcsc:PICC 00 0{number}"
+
+    @contextmanager
+    def presenting(self, path):
+        band = Memory(load_image(path))
+
+        def remember(command, respond):
+            before, response = band.image, respond(command)
+            if band.image.memory != before.memory:
+                band.image = band.image.remembering(before.memory)  # For attempts at a rollback.
+            return response
+
+        with self._daemon.presenting(band, remember, self._number):
+            yield
+        save_image(path, band.image)
+        self._daemon.until_empty(self._number)
 
 
 def activate(band):
