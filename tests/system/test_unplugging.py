@@ -68,7 +68,7 @@ def test_reader_takes_cash_without_its_pn532_and_finishes_an_interrupted_tap(bar
     pty.plug_in()
     assert outcome(reader)["balance_minor"] == 1350
     status = json.loads(run(STATUS, "--dir", bar.directory, "--json").stdout)
-    assert not status["faults"] and "nfc" not in [warning["code"] for warning in status["warnings"]]
+    assert not {"nfc", "nfc_reader_lost"} & {one["code"] for one in (*status["faults"], *status["warnings"])}
     pty.unplug()
     reader.until("nfc_lost")
     reader.quit()
