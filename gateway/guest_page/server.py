@@ -1,4 +1,7 @@
-"""The guest page's HTTP server: routing, one worker thread for requests, and another that follows the ledger.
+"""The guest page's HTTP server: routing, and a background thread that follows the ledger.
+
+Requests are answered one at a time on the event loop. Each takes a few milliseconds, mostly in Python, so a worker
+thread would only add a quarter to the CPU time. The reverse proxy queues requests and deals with slow clients.
 
 Nothing from a request is ever logged, not even in the message of an unexpected exception.
 """
@@ -59,7 +62,6 @@ class GuestServer:
         self._files = load_files("mesh.web", {"/look.css": "look.css"})
         self._files |= load_files(__package__, {"/guest.css": "guest.css", "/guest.js": "guest.js"})
         self._connections = ConnectionLimit(GUEST_CONNECTIONS_MAX)
-        self._worker = trio.CapacityLimiter(1)
         self._last_report: tuple[str, float] = ("", 0.0)
 
     async def serve(self, listeners: list[trio.SocketListener]) -> None:
@@ -69,20 +71,21 @@ class GuestServer:
             await trio.serve_listeners(self._serve_connection, listeners)
 
     async def handle(self, request: Request, peer: str) -> Response:
+        await trio.lowlevel.checkpoint()
         try:
-            return await self._route(request, peer)
+            return self._route(request, peer)
         except Exception as error:  # noqa: BLE001  (its message could quote the request)
             self._report_error(error)
             return self._site.pages(request).problem(HTTPStatus.SERVICE_UNAVAILABLE, texts.UNAVAILABLE)
 
-    async def _route(self, request: Request, peer: str) -> Response:
+    def _route(self, request: Request, peer: str) -> Response:
         site = self._site
         if request.path in OFFICE_ROUTES:
-            return await self._in_worker(partial(handle_office, request, site.store, site.settings.office_token_hash))
+            return handle_office(request, site.store, site.settings.office_token_hash)
         match request.method, request.path:
             case "POST", "/":
                 client = identify_client(peer, request.headers.get("x-forwarded-for", ""), self._proxies)
-                return await self._in_worker(partial(site.handle, request, client))
+                return site.handle(request, client)
             case "GET", "/":
                 return site.pages(request).sign_in()
             case "GET", path if path in self._files:
@@ -92,9 +95,6 @@ class GuestServer:
                 return replace(refusal, allow="GET, POST" if path == "/" else "GET")
             case _:
                 return site.pages(request).problem(HTTPStatus.NOT_FOUND, texts.NOT_FOUND)
-
-    async def _in_worker(self, work: Callable[[], Response]) -> Response:
-        return await trio.to_thread.run_sync(work, limiter=self._worker)
 
     async def _serve_connection(self, stream: trio.SocketStream) -> None:
         try:

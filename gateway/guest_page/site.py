@@ -54,7 +54,7 @@ class GuestSite:
     attempts: AttemptLimit = field(default_factory=AttemptLimit)
 
     def pages(self, request: Request) -> Pages:
-        """Return the renderer for this request's language. Any thread may call this."""
+        """Return the renderer for this request's language."""
         language = texts.choose_language(request.query.get("lang", ""), request.headers.get("accept-language", ""))
         config = self.ledger.state.config
         event, address = ("", None) if config is None else (config.name, config.guest_page)
