@@ -35,7 +35,7 @@ def remember_venue(directory: Path) -> None:
 
 def default_venue() -> Path:
     """Return the event that is the current directory or directly in it, or else the one last used, and say which."""
-    nearby, last = _nearby_venues(), _last_venue()
+    nearby, last = nearby_venues(), _last_venue()
     if last is not None and (last in nearby or (not nearby and is_venue(last))):
         nearby = [last]
     if len(nearby) != 1:
@@ -51,7 +51,7 @@ def default_venue() -> Path:
     return nearby[0]
 
 
-def _nearby_venues() -> list[Path]:
+def nearby_venues() -> list[Path]:
     try:
         here = Path.cwd()
         visible = (path for path in here.iterdir() if not path.name.startswith("."))

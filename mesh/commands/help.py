@@ -13,6 +13,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "completion": "Print the completion script for bash, zsh or fish.",
     },
     "Venue office": {
+        "office": "Run the office in a browser.",
         "venue": "Create an event, enrol and revoke devices, set limits.",
         "catalogue": "Publish the price list.",
         "staff": "Publish the list of cashiers.",

@@ -58,10 +58,7 @@ class Publication:
     async def run(self, program: Program) -> None:
         view = program.device.venue
         before = view.changes()
-        authority = open_authority(self.venue / AUTHORITY_DIRECTORY)
-        retired = {issued.serial for issued in authority.issued()} - {
-            issued.serial for issued in authority.active_devices()
-        }
+        retired = open_authority(self.venue / AUTHORITY_DIRECTORY).released()
         publishing = PublishingRound(program.device, program.network, retired)
         async with trio.open_nursery() as nursery:
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
+from pathlib import Path
 from typing import Final
 from urllib.parse import parse_qsl, urlsplit
 
@@ -28,6 +29,7 @@ JSON: Final = "application/json"
 _RECEIVE_BYTES: Final = 64 * 1024
 SEND_BYTES: Final = 16 * 1024
 """Size of one write. Each completed write extends the inactivity timeout."""
+_FILE_READ_BYTES: Final = 1024 * 1024
 _QUERY_FIELDS_MAX: Final = 8
 _OVERLOAD_HEADERS: Final = {"retry-after": "1", "connection": "close"}
 _LINGER_S: Final = 2.0
@@ -58,6 +60,8 @@ class Response:
     busy_s: float = 0.0
     """The server's processing time, excluding transfer. It travels in the Server-Timing header."""
     headers: Mapping[str, str] = field(default_factory=dict)
+    file: Path | None = None
+    """A file to stream in place of `body`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,10 +233,11 @@ async def _read_body(client: _Client, head: h11.Request, body_bytes_max: int, id
 
 async def _send_response(client: _Client, response: Response, *, with_body: bool) -> None:
     connection = client.connection
+    size = len(response.body) if response.file is None else response.file.stat().st_size
     headers = [
         ("date", formatdate(usegmt=True)),
         ("content-type", response.content_type),
-        ("content-length", str(len(response.body))),
+        ("content-length", str(size)),
         ("server-timing", f"total;dur={response.busy_s * 1000:.0f}"),
         *response.headers.items(),
     ]
@@ -240,9 +245,17 @@ async def _send_response(client: _Client, response: Response, *, with_body: bool
         headers.append(("allow", response.allow))
     reason = HTTPStatus(response.status).phrase.encode("ascii")
     data = connection.send(h11.Response(status_code=response.status, headers=headers, reason=reason)) or b""
-    if with_body:
+    if with_body and response.file is not None:
+        async with await trio.open_file(response.file, "rb") as file:
+            while chunk := await file.read(_FILE_READ_BYTES):
+                await _send(client, data + (connection.send(h11.Data(data=chunk)) or b""))
+                data = b""
+    elif with_body:
         data += connection.send(h11.Data(data=response.body)) or b""
-    data += connection.send(h11.EndOfMessage()) or b""
+    await _send(client, data + (connection.send(h11.EndOfMessage()) or b""))
+
+
+async def _send(client: _Client, data: bytes) -> None:
     with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
         for offset in range(0, len(data), SEND_BYTES):
             await client.stream.send_all(part := data[offset : offset + SEND_BYTES])

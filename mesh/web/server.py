@@ -9,7 +9,7 @@ import trio
 
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.web.connection_limit import ConnectionLimit
-from mesh.web.http import Handler, Response, serve_connection
+from mesh.web.http import Handler, Reserve, Response, serve_connection
 
 
 async def serve_client(
@@ -19,6 +19,7 @@ async def serve_client(
     *,
     body_bytes_max: int,
     limit: ConnectionLimit | None = None,
+    reserve: Reserve = nullcontext,
 ) -> None:
     """Serve an accepted connection and close it. Only cancellation and storage errors propagate to the caller.
 
@@ -28,4 +29,6 @@ async def serve_client(
     with ConnectionGuard():
         async with stream:
             with nullcontext() if limit is None else limit.slot() as slot:
-                await serve_connection(stream, handle, refuse, body_bytes_max=body_bytes_max, slot=slot)
+                await serve_connection(
+                    stream, handle, refuse, body_bytes_max=body_bytes_max, reserve=reserve, slot=slot
+                )

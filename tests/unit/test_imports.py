@@ -176,7 +176,14 @@ ROWS: Final = (
     Row(
         ("reader", "gateway", "mesh.shell", "mesh.courier"),
         never=("mesh.testing", "mesh.planning", "mesh.demo", "mesh.bench"),
+        except_for=("gateway.office",),
         reason="what sells runs without the simulator, the planner, the demo and the bench",
+    ),
+    Row(
+        PRODUCT,
+        never=("gateway.office",),
+        except_for=("gateway.office", "mesh.bench"),
+        reason="the office's pages call the same functions as the commands, and nothing builds on them",
     ),
     Row(
         PRODUCT,

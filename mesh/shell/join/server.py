@@ -24,7 +24,8 @@ from mesh.shell.join.discovery import announce_office
 from mesh.shell.join.stream import ConnectionLost, JoinStream, office_context
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.join_codes import JoinOffice, open_office
+from mesh.shell.office.authority import Authority
+from mesh.shell.office.join_codes import JoinOffice, open_office, read_code_records
 from mesh.shell.office.venue import enrol, repeat_response
 from mesh.shell.system.output import Output
 
@@ -75,13 +76,7 @@ class JoinServer:
 
     def waiting(self) -> list[str]:
         """Return the names that have a valid, unused code."""
-        issued = self.office.authority.active_devices()
-        records = self.office.lines()
-        return [
-            record.place.name
-            for record in records
-            if join.code_status(record, issued, time.time()) is join.JoinCodeStatus.OPEN
-        ]
+        return [place.name for place in unused_codes(self.office.authority)]
 
     async def _join(self, connection: JoinStream, address: str) -> None:
         data = await connection.receive(bytes_max=limits.JOIN_ASK_BYTES_MAX, timeout_s=limits.JOIN_STEP_S_MAX)
@@ -161,8 +156,29 @@ class JoinServer:
         self.changed.set()
 
 
+def unused_codes(authority: Authority) -> list[join.DeviceAssignment]:
+    """Return the devices that have a valid, unused code."""
+    issued, now_s = authority.active_devices(), time.time()
+    records = read_code_records(authority)
+    return [one.place for one in records if join.code_status(one, issued, now_s) is join.JoinCodeStatus.OPEN]
+
+
 async def run_join_server(venue: Path, options: JoinServerOptions, output: Output) -> None:
-    """Serve until cancelled or signalled or, with `until_all_joined`, until no unused code remains."""
+    """Like :func:`serve_joins`, but also stop on a signal."""
+    async with trio.open_nursery() as nursery:
+        await nursery.start(_end_on_signal, nursery.cancel_scope)
+        await serve_joins(venue, options, output)
+        nursery.cancel_scope.cancel()
+
+
+async def serve_joins(
+    venue: Path,
+    options: JoinServerOptions,
+    output: Output,
+    *,
+    task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Serve until cancelled or, with `until_all_joined`, until no unused code remains. Reports its port."""
     office = open_office(venue)
     office.authority.require_up_to_date()
     server = JoinServer(venue, office, output)
@@ -178,18 +194,19 @@ async def run_join_server(venue: Path, options: JoinServerOptions, output: Outpu
                 await server.serve(trio.SSLStream(stream, context, server_side=True))
 
         nursery.start_soon(trio.serve_listeners, accept, listeners)
-        nursery.start_soon(_end_on_signal, nursery.cancel_scope)
         if options.mdns:
             nursery.start_soon(_announce, office.welcome, port, options.interface, output)
         waiting = server.waiting()
         text = f"READY to enrol devices on port {port}. Waiting for: {', '.join(waiting) or 'none (no unused codes)'}"
         output.emit("ready", text, port=port, waiting=waiting)
+        task_status.started(port)
         await _wait_until_done(server, all_joined=options.until_all_joined)
         nursery.cancel_scope.cancel()
 
 
-async def _end_on_signal(scope: trio.CancelScope) -> None:
+async def _end_on_signal(scope: trio.CancelScope, *, task_status: trio.TaskStatus[None]) -> None:
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+        task_status.started()
         async for _ in signals:
             scope.cancel()
 

@@ -96,6 +96,10 @@ class Authority:
         released = self.directory / RELEASED_DIRECTORY
         return [certificate for certificate in self.issued() if not (released / _serial_name(certificate)).exists()]
 
+    def released(self) -> set[int]:
+        """Return the serial numbers of retired and revoked devices."""
+        return {one.serial for one in self.issued()} - {one.serial for one in self.active_devices()}
+
     def release_name(self, certificate: DeviceCertificate) -> bool:
         """Durably allow a device's name to be reused. Return False if it was already released."""
         directory = self.directory / RELEASED_DIRECTORY

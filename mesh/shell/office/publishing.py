@@ -54,6 +54,10 @@ class PublishingRound:
 
     async def run(self) -> None:
         """Visit every zone and device. If cancelled, the results so far remain valid."""
+        with self._notices:
+            await self._visit_all()
+
+    async def _visit_all(self) -> None:
         visited: set[str] = set()
         while zone := next((zone for zone in self._zones() if zone not in visited), None):
             visited.add(zone)

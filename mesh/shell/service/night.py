@@ -48,9 +48,16 @@ def live_status(directory: Path) -> dict[str, Any] | None:
 
 def read_night(directory: Path, night: NightChoice | None = None) -> NightReport:
     """Report on a night with its own figures, or by default on the current one with those of the whole event."""
+    with open_night(directory, night) as (_, report):
+        return report
+
+
+@contextmanager
+def open_night(directory: Path, night: NightChoice | None = None) -> Iterator[tuple[StoredHoldings, NightReport]]:
+    """Like :func:`read_night`, but also keep the logs open that the report is based on."""
     now_ms, live = time.time_ns() // 1_000_000, live_status(directory)
     with open_holdings(directory) as holdings:
         # A running program measures the space that it may use itself.
         disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
         local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk)
-        return night_report(holdings, now_ms, live, night, local=local, night_only=night is not None)
+        yield holdings, night_report(holdings, now_ms, live, night, local=local, night_only=night is not None)

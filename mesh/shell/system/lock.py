@@ -1,14 +1,29 @@
-"""The device directory lock. Two processes appending to one store could sign different entries with one seq."""
+"""The device directory lock. Two processes appending to one store could sign different entries with one seq.
+
+Normally a second user is refused at once. While a program shares the directory (:func:`share_directory`), users wait
+for their turn instead, and that program releases the lock whenever :func:`is_awaited` says so.
+"""
 
 from __future__ import annotations
 
 import fcntl
 import os
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 from mesh.errors import LocalError
+
+TURN_S_MAX: Final = 60.0
+_POLL_S: Final = 0.02
+_PROBE_S_MAX: Final = 0.5
+_LOCK_FILE: Final = "lock"
+_SHARED_FILE: Final = "lock.shared"
+"""Locked exclusively by the program that shares the directory."""
+_WAITING_FILE: Final = "lock.waiting"
+"""Everybody who waits for a turn holds a shared lock on it."""
 
 
 class StoreInUse(LocalError):
@@ -18,19 +33,72 @@ class StoreInUse(LocalError):
 @contextmanager
 def lock_directory(directory: Path) -> Iterator[None]:
     """Lock `directory`, or raise :class:`StoreInUse`. The kernel releases the lock if the process dies."""
-    path = directory / "lock"
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
+    with _open(directory / _LOCK_FILE) as descriptor:
+        if not (_try_lock(descriptor, fcntl.LOCK_EX) or _wait_for_turn(directory, descriptor)):
             owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
             raise StoreInUse(
                 f"the device in {directory} is in use by process {owner}; nothing was changed. Stop that process "
                 "first, or give this one its own directory: two programs on one store would fork the device's logs"
-            ) from error
+            )
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode("ascii"), 0)
         yield
+
+
+@contextmanager
+def share_directory(directory: Path) -> Iterator[None]:
+    """Make all users of `directory` take turns. Raises :class:`StoreInUse` if it is already shared."""
+    with _open(directory / _SHARED_FILE) as descriptor:
+        if not _lock_within(descriptor, _PROBE_S_MAX):
+            raise StoreInUse(f"'tapmesh office' is already running for {directory.parent}. Use that one, or stop it")
+        yield
+
+
+def is_awaited(directory: Path) -> bool:
+    """Return True if somebody is waiting for the lock of a shared directory."""
+    return _is_held(directory / _WAITING_FILE, fcntl.LOCK_EX)
+
+
+def is_locked(directory: Path) -> bool:
+    return _is_held(directory / _LOCK_FILE, fcntl.LOCK_SH)
+
+
+def _wait_for_turn(directory: Path, descriptor: int) -> bool:
+    if not _is_held(directory / _SHARED_FILE, fcntl.LOCK_SH):
+        return False
+    with _open(directory / _WAITING_FILE) as waiting:
+        fcntl.flock(waiting, fcntl.LOCK_SH)
+        return _lock_within(descriptor, TURN_S_MAX)
+
+
+def _lock_within(descriptor: int, seconds: float) -> bool:
+    deadline = time.monotonic() + seconds
+    while not _try_lock(descriptor, fcntl.LOCK_EX):
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(_POLL_S)
+    return True
+
+
+def _is_held(path: Path, probe: int) -> bool:
+    if not path.exists():
+        return False
+    with _open(path) as descriptor:
+        return not _try_lock(descriptor, probe)
+
+
+def _try_lock(descriptor: int, mode: int) -> bool:
+    try:
+        fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+@contextmanager
+def _open(path: Path) -> Iterator[int]:
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        yield descriptor
     finally:
         os.close(descriptor)

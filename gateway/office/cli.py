@@ -1,0 +1,107 @@
+"""`tapmesh office`: serve the office's pages on this machine."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+import click
+import trio
+
+from gateway.office.access import Access
+from gateway.office.office import Office
+from gateway.office.pages import ROUTES
+from gateway.office.server import OfficeServer
+from mesh.commands.default_venue import default_venue, is_venue, nearby_venues, remember_venue
+from mesh.commands.options import DIRECTORY
+from mesh.commands.output import exit_on_error
+from mesh.commands.publish import network_options
+from mesh.errors import LocalError
+from mesh.shell.join.server import WELCOME_PORT, JoinServerOptions
+from mesh.shell.net.network import Endpoint, NetworkSettings
+from mesh.shell.service.program import EVERY_INTERFACE
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.output import Output
+
+LOOPBACK: Final = "127.0.0.1"
+DEFAULT_PORT: Final = 7480
+NEW_EVENT_DIRECTORY: Final = Path("event")
+_PORT: Final = click.IntRange(0, 65_535)
+
+
+@click.command()
+@click.option(
+    "--venue", type=DIRECTORY, help="Event directory, existing or new [default: the event here, or else ./event]."
+)
+@click.option("--port", type=_PORT, default=DEFAULT_PORT, show_default=True, help="Port of the pages; 0 for any.")
+@click.option(
+    "--join-port", type=_PORT, default=WELCOME_PORT, show_default=True, help="Port for joining devices; 0 for any."
+)
+@network_options
+@click.option("--json", "as_json", is_flag=True, help="Print the address as a JSON line.")
+def office(
+    venue: Path | None,
+    port: int,
+    join_port: int,
+    peers: tuple[Endpoint, ...],
+    interface: str | None,
+    *,
+    mdns: bool,
+    as_json: bool,
+) -> None:
+    """Run the office in a browser: sales, wristbands, cases, lists, devices, settings and closing.
+
+    The pages need no internet, and are served only to this machine. The office syncs with the devices by itself, and
+    lets them join while a join code is unused. Other office commands keep working. If there is no event yet, the first
+    page creates one.
+
+    \b
+    Examples:
+      tapmesh office
+      tapmesh office --venue ./event --peer 192.0.2.31:7400
+    """
+
+    def announce(address: str) -> None:
+        Output(as_json).emit("ready", f"OFFICE {address}", address=address)
+
+    host = interface or EVERY_INTERFACE
+    network = NetworkSettings(Endpoint(host, 0), peers, mdns, None if interface is None else (interface,))
+    joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
+    with exit_on_error(), closing(Office(_choose_directory(venue), network, joining, ROUTES.sources)) as state:
+        freeze_loaded_objects()
+        trio.run(_serve_until_signal, state, port, announce)
+
+
+def _choose_directory(venue: Path | None) -> Path:
+    """Return the event's directory, which need not exist yet."""
+    if venue is None or venue.resolve() == Path.cwd():
+        venue = default_venue() if nearby_venues() else NEW_EVENT_DIRECTORY
+    if venue.exists() and not is_venue(venue) and (not venue.is_dir() or any(venue.iterdir())):
+        raise LocalError(f"{venue} is neither an event nor empty. Pass an event or a new directory with --venue")
+    remember_venue(venue)
+    return venue
+
+
+async def _serve_until_signal(state: Office, port: int, announce: Callable[[str], None]) -> None:
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+        async with trio.open_nursery() as nursery:
+            announce(await nursery.start(serve_office, state, port))
+            await anext(signals)
+            nursery.cancel_scope.cancel()
+
+
+async def serve_office(state: Office, port: int, *, task_status: trio.TaskStatus[str]) -> None:
+    """Serve until cancelled. `task_status` receives the address, with its token."""
+    state.open_if_created()
+    try:
+        listeners = await trio.open_tcp_listeners(port, host=LOOPBACK)
+    except OSError as error:
+        raise LocalError(f"cannot listen on port {port} ({error.strerror}). Choose another with --port") from error
+    port = listeners[0].socket.getsockname()[1]
+    access = Access(port)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(OfficeServer(state, ROUTES, access, nursery).serve, listeners)
+        task_status.started(f"http://{LOOPBACK}:{port}/#{access.token}")

@@ -1,0 +1,67 @@
+"""Decoding of submitted forms: URL-encoded, or multipart (RFC 7578) if they have a file."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from email.message import Message
+from email.parser import BytesHeaderParser
+from typing import Final
+from urllib.parse import parse_qsl
+
+from mesh.errors import PeerError
+
+FIELDS_MAX: Final = 1000
+TEXT_BYTES_MAX: Final = 256 * 1024
+"""All fields of a form together, except its files."""
+_PART_HEAD_BYTES_MAX: Final = 4096
+
+
+class BadForm(PeerError):
+    """The request's body is not a form within the limits."""
+
+
+@dataclass(frozen=True, slots=True)
+class FormData:
+    fields: dict[str, list[str]]
+    files: dict[str, bytes]
+
+    def text(self, name: str) -> str:
+        return self.fields.get(name, [""])[0].strip()
+
+    def digest(self) -> bytes:
+        """Identify the contents, whatever boundary the browser chose."""
+        files = {name: hashlib.sha256(data).digest() for name, data in self.files.items()}
+        return hashlib.sha256(ascii((self.fields, files)).encode()).digest()
+
+
+def parse_form(content_type: str, body: bytes) -> FormData:
+    header = Message()
+    header["content-type"] = content_type
+    if header.get_content_type() == "multipart/form-data":
+        return _parse_multipart(body, header.get_boundary("").encode("latin-1", "replace"))
+    if len(body) > TEXT_BYTES_MAX or body.count(b"&") >= FIELDS_MAX:
+        raise BadForm("the form is too large")
+    form = FormData({}, {})
+    for name, value in parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True):
+        form.fields.setdefault(name, []).append(value)
+    return form
+
+
+def _parse_multipart(body: bytes, boundary: bytes) -> FormData:
+    parts = (b"\r\n" + body).split(b"\r\n--" + boundary, FIELDS_MAX)
+    if not boundary or len(parts) < 2 or not parts[-1].startswith(b"--"):
+        raise BadForm("the form is incomplete or has too many fields")
+    form, text_bytes = FormData({}, {}), 0
+    for part in parts[1:-1]:
+        head, _, content = part.partition(b"\r\n\r\n")
+        headers = BytesHeaderParser().parsebytes(head[:_PART_HEAD_BYTES_MAX].lstrip())
+        name, filename = str(headers.get_param("name", "", "content-disposition")), headers.get_filename()
+        if filename is None:
+            text_bytes += len(content)
+            if text_bytes > TEXT_BYTES_MAX:
+                raise BadForm("the form is too large")
+            form.fields.setdefault(name, []).append(content.decode("utf-8", "replace"))
+        elif filename:
+            form.files[name] = content
+    return form

@@ -1,0 +1,167 @@
+"""What a page's handlers receive and return. Handlers block, and run in worker threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from typing import Any, TypeAlias, TypeVar
+
+from gateway.office.form_data import FormData
+from gateway.office.office import Office
+from gateway.office.progress import Progress
+from gateway.office.replica import Source
+from mesh.errors import LocalError
+from mesh.limits import WORKBOOK_BYTES_MAX
+from mesh.spreadsheets.workbook import is_workbook
+from mesh.web.templates import render_template
+
+_Value = TypeVar("_Value")
+
+
+class Page:
+    def __init__(self, template: str, /, **context: object) -> None:
+        self.template, self.context = template, context
+
+
+@dataclass(frozen=True, slots=True)
+class Download:
+    name: str
+    content_type: str
+    content: bytes | Path
+
+
+class Done:
+    """A successful action. Its lines and links appear on the page `to`, by default the one with the form."""
+
+    def __init__(self, *lines: str, to: str | None = None, links: Mapping[str, str] | None = None) -> None:
+        self.lines, self.to, self.links = lines, to, links or {}
+
+
+class NeedsConfirmation(Exception):
+    """An action has stopped to show a preview."""
+
+    def __init__(self, html: str, button: str) -> None:
+        super().__init__(button)
+        self.html, self.button = html, button
+
+
+@dataclass(slots=True)
+class Visit:
+    """A request for a page."""
+
+    office: Office
+    query: Mapping[str, str]
+    synced_at: list[float | None] = field(default_factory=list)
+    """The last sync before each snapshot that the page is based on."""
+
+    @property
+    def venue(self) -> Path:
+        return self.office.venue
+
+    @contextmanager
+    def read(self, source: Source[_Value]) -> Iterator[_Value]:
+        """Borrow the latest snapshot. If there is none yet, the visitor gets a progress page instead."""
+        with self.office.loaders[source].read(self.office.changed_at) as snapshot:
+            self.synced_at.append(snapshot.synced_at)
+            yield snapshot.value
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """A submitted form."""
+
+    office: Office
+    data: FormData
+    status: Progress
+    confirmed: str | None = None
+    """The preview that the user has confirmed."""
+
+    @property
+    def venue(self) -> Path:
+        return self.office.venue
+
+    def text(self, name: str) -> str:
+        return self.data.text(name)
+
+    def all(self, name: str) -> list[str]:
+        return self.data.fields.get(name, [])
+
+    def flag(self, name: str) -> bool:
+        return bool(self.text(name))
+
+    def upload(self, name: str, *, csv_bytes_max: int) -> bytes:
+        """Return a text file or a workbook, each with its own size limit."""
+        data = self.data.files.get(name)
+        if data is None:
+            raise LocalError("choose a file first")
+        bytes_max = WORKBOOK_BYTES_MAX if is_workbook(data) else csv_bytes_max
+        if len(data) > bytes_max:
+            raise LocalError(f"the file has {len(data):,} bytes, but the limit is {bytes_max:,}. Nothing was changed")
+        return data
+
+    def step(self, label: str) -> None:
+        self.status.label, self.status.total = label, 0
+
+    def progress(self, done: int, total: int) -> None:
+        self.status.update(done, total)
+
+    def sync(self) -> tuple[str, ...]:
+        """Sync with every reachable device now, and return their names."""
+        return self.office.sync.sync_now()
+
+    def confirm(self, template: str, /, *, button: str = "Confirm", **context: object) -> None:
+        """Return only if the user has confirmed exactly this preview. Otherwise stop the action and show it.
+
+        On confirmation the action runs again from its start, so a preview is never applied to changed facts.
+        """
+        html = render(self.office, template, context)
+        if html != self.confirmed:
+            raise NeedsConfirmation(html, button)
+
+
+PageHandler: TypeAlias = Callable[[Visit], Page | Download]
+ActionHandler: TypeAlias = Callable[[Submission], Done | Page | Download]
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    label: str
+    run: ActionHandler
+
+
+@dataclass(slots=True)
+class Routes:
+    """Handlers by path, and the sources that they read."""
+
+    pages: dict[str, PageHandler] = field(default_factory=dict)
+    actions: dict[str, Action] = field(default_factory=dict)
+    sources: list[Source[Any]] = field(default_factory=list)
+
+    def page(self, path: str) -> Callable[[PageHandler], PageHandler]:
+        return lambda handler: self.pages.setdefault(path, handler)
+
+    def action(self, path: str, label: str) -> Callable[[ActionHandler], ActionHandler]:
+        """Register the handler of a form. `label` heads its progress page."""
+        return lambda handler: self.actions.setdefault(path, Action(label, handler)).run
+
+    def include(self, other: Routes) -> None:
+        self.pages |= other.pages
+        self.actions |= other.actions
+        self.sources += other.sources
+
+
+def render(office: Office, template: str, context: Mapping[str, object]) -> str:
+    """Render a template with the names that all of them may use."""
+    config = office.config
+    shared = {"config": config, "money": None if config is None else config.currency.format, "clock": format_time}
+    return render_template(__package__, template, **{**shared, **context})
+
+
+def format_time(unix_ms: float) -> str:
+    try:
+        return f"{datetime.fromtimestamp(unix_ms / 1000).astimezone():%Y-%m-%d %H:%M}"
+    except (OverflowError, ValueError, OSError):  # A device can sign any time.
+        return "invalid time"

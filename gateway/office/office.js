@@ -1,0 +1,83 @@
+// Signs in with the token in the address, keeps the page's age true, and refreshes the parts marked `data-live`.
+
+const REFRESH_MS = 3000;
+const TIMEOUT_MS = 8000;
+const OLD_S = 60;
+
+const element = (id) => document.getElementById(id);
+
+let ageReceivedMs = Date.now();
+
+function signIn() {
+  const token = location.hash.slice(1);
+  if (location.pathname !== "/" || !token || element(token)) return;
+  history.replaceState(null, "", "/");
+  const form = element("sign-in");
+  if (!form) return;
+  form.elements.token.value = token;
+  form.submit();
+}
+
+function duration(seconds) {
+  if (seconds < 90) return `${Math.floor(seconds)} s`;
+  const minutes = Math.floor(seconds / 60);
+  return minutes < 90 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}
+
+function showAge() {
+  const sync = element("sync");
+  if (sync.dataset.age === undefined) return;
+  const ageS = Number(sync.dataset.age) + Math.max(0, Date.now() - ageReceivedMs) / 1000;
+  element("sync-age").textContent = `Synced ${duration(ageS)} ago`;
+  sync.classList.toggle("old", ageS > OLD_S);
+}
+
+/** Replace a live part, and keep its open details and the keyboard focus. Return false if it is being used. */
+function replacePart(part, fresh) {
+  if (!fresh || (part.contains(getSelection().anchorNode) && !getSelection().isCollapsed)) return false;
+  for (const details of fresh.querySelectorAll("details[id]")) details.open = element(details.id)?.open ?? details.open;
+  if (part.isEqualNode(fresh)) return true;
+  const focused = part.contains(document.activeElement) ? document.activeElement : null;
+  if (focused?.matches("input, select, button")) return false;
+  const twin = focused && [...fresh.querySelectorAll("a, summary")].find((other) => other.isEqualNode(focused));
+  part.replaceWith(fresh);
+  twin?.focus({ preventScroll: true });
+  return true;
+}
+
+async function refresh() {
+  const parts = [...document.querySelectorAll("[data-live]")];
+  const response = await fetch(parts.length ? location.href : "/sync", { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+  const sync = fresh.getElementById("sync");
+  if (!sync) {
+    element("sync-state").textContent = "The office was restarted: open its new address";
+  } else if (!parts.length) {
+    element("sync-state").textContent = `${fresh.getElementById("sync-state").textContent} · Reload to update this page`;
+  } else if (parts.map((part) => replacePart(part, fresh.getElementById(part.id))).every(Boolean)) {
+    element("sync").replaceWith(sync);
+    ageReceivedMs = Date.now();
+  }
+}
+
+async function refreshForever() {
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
+    if (document.hidden) continue;
+    try {
+      await refresh();
+    } catch {
+      element("sync-state").textContent = "No connection: is 'tapmesh office' running?";
+    }
+    showAge();
+  }
+}
+
+signIn();
+addEventListener("hashchange", signIn);
+element("print")?.addEventListener("click", () => print());
+if (element("sync")) {
+  showAge();
+  setInterval(showAge, 1000);
+  refreshForever();
+}

@@ -1,0 +1,79 @@
+"""The state of a running office: its event, and the background work that begins once the event exists."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from gateway.office.joining import JoinListener
+from gateway.office.replica import REPLICA, Loader, Source
+from gateway.office.sync import POLL_S, BackgroundSync
+from mesh.commands.default_venue import is_venue
+from mesh.shell.join.server import JoinServerOptions
+from mesh.shell.net.network import NetworkSettings
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.system.lock import share_directory
+from mesh.views.config.document import VenueConfig
+
+BACKUP_PENDING_FILE: Final = "backup-pending"
+_STOP_S_MAX: Final = 10.0
+
+
+class Office:
+    def __init__(
+        self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, sources: Iterable[Source[Any]]
+    ) -> None:
+        self.venue = venue
+        self.sync = BackgroundSync(venue, network)
+        self.joining = JoinListener(venue, joining)
+        self.loaders = {source: Loader(source, venue, self.sync) for source in (REPLICA, *sources)}
+        self.changed_at = time.monotonic()
+        """When a form last changed something. Pages never show an older snapshot."""
+        self.is_open = False
+        self._opening, self._stopping = threading.Lock(), threading.Event()
+        self._resources = ExitStack()
+
+    @property
+    def needs_backup(self) -> bool:
+        return (self.venue / BACKUP_PENDING_FILE).exists()
+
+    @property
+    def config(self) -> VenueConfig | None:
+        """The configuration for headings and currency formats. It may lag, so base no decision on it."""
+        replica = self.loaders[REPLICA].latest
+        return None if replica is None else replica.config
+
+    def open_if_created(self) -> None:
+        """Start the background work if the event exists. Raises `LocalError` if another office has it open."""
+        with self._opening:
+            if self.is_open or not is_venue(self.venue):
+                return
+            self._resources.enter_context(share_directory(self.venue / MANAGER_DIRECTORY))
+            self._start_thread(trio.run, self._run_until_stopped, self.sync.run)
+            self._start_thread(trio.run, self._run_until_stopped, self.joining.run)
+            for loader in self.loaders.values():
+                self._start_thread(loader.run)
+                self._resources.callback(loader.stop)
+            self.is_open = True
+
+    def close(self) -> None:
+        self._stopping.set()
+        self._resources.close()
+
+    def _start_thread(self, work: Callable[..., object], *arguments: object) -> None:
+        thread = threading.Thread(target=work, args=arguments, daemon=True)
+        thread.start()
+        self._resources.callback(thread.join, _STOP_S_MAX)
+
+    async def _run_until_stopped(self, work: Callable[[], Awaitable[object]]) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(work)
+            while not self._stopping.is_set():  # noqa: ASYNC110  # The event belongs to another thread.
+                await trio.sleep(POLL_S)
+            nursery.cancel_scope.cancel()

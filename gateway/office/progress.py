@@ -1,0 +1,30 @@
+"""What a visitor is told about work in another thread: its progress, or why it failed."""
+
+from __future__ import annotations
+
+import traceback
+from dataclasses import dataclass
+
+from gateway.office.sync import first_error
+from mesh.errors import TapmeshError
+from mesh.shell.system.output import log_to_stderr
+
+
+@dataclass(slots=True)
+class Progress:
+    label: str
+    done: int = 0
+    total: int = 0
+    """0 if unknown."""
+
+    def update(self, done: int, total: int) -> None:
+        self.done, self.total = done, total
+
+
+def describe_failure(failure: BaseException) -> str:
+    """Return the message for a page. A bug is also logged, with its traceback."""
+    error = first_error(failure)
+    if isinstance(error, TapmeshError | OSError):
+        return str(error)
+    log_to_stderr("".join(traceback.format_exception(failure)))
+    return f"internal error ({type(error).__name__}); see the output of 'tapmesh office'"

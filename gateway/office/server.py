@@ -1,0 +1,208 @@
+"""The office's HTTP server: access checks, routing, and the responses for pages, jobs and downloads.
+
+A POST is always answered with a redirect to its job, so reloading a page never repeats an action.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import replace
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote, urlencode
+
+import trio
+
+from gateway.office.access import Access, is_own_host, is_same_origin
+from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form
+from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
+from gateway.office.jobs import Failed, Job, Jobs, Preview
+from gateway.office.office import Office
+from gateway.office.progress import describe_failure
+from gateway.office.replica import REPLICA, StillLoading
+from mesh.limits import DASHBOARD_CONNECTIONS_MAX, WORKBOOK_BYTES_MAX
+from mesh.shell.service.status_text import format_duration
+from mesh.web.connection_limit import ConnectionLimit
+from mesh.web.http import Request, Response
+from mesh.web.pages import PAGE_HEADERS, load_files
+from mesh.web.server import serve_client
+
+BODY_BYTES_MAX: Final = WORKBOOK_BYTES_MAX + TEXT_BYTES_MAX
+JOB_WAIT_S: Final = 0.9
+"""A slower job gets a progress page."""
+HEADERS: Final = {
+    **PAGE_HEADERS,
+    "content-security-policy": PAGE_HEADERS["content-security-policy"].replace(
+        "form-action 'none'", "form-action 'self'"
+    ),
+    "referrer-policy": "same-origin",  # With "no-referrer", browsers send "Origin: null".
+    "cross-origin-opener-policy": "same-origin",
+}
+_HTML: Final = "text/html; charset=utf-8"
+_FILES: Final = {
+    "gateway.office": ("office.css", "books.css", "office.js"),
+    "mesh.dashboard": ("dashboard.css",),
+    "mesh.web": ("look.css",),
+}
+
+
+class OfficeServer:
+    def __init__(self, office: Office, routes: Routes, access: Access, nursery: trio.Nursery) -> None:
+        self._office, self._routes, self._access = office, routes, access
+        self._jobs = Jobs(office, nursery)
+        self._uploading = trio.Semaphore(2)
+        self._files: dict[str, Response] = {}
+        for package, names in _FILES.items():
+            self._files |= load_files(package, {f"/{name}": name for name in names})
+
+    async def serve(self, listeners: Sequence[trio.SocketListener]) -> None:
+        serve = partial(
+            serve_client,
+            handle=self._respond,
+            refuse=self._refuse,
+            body_bytes_max=BODY_BYTES_MAX,
+            limit=ConnectionLimit(DASHBOARD_CONNECTIONS_MAX),
+            reserve=self._reserve,
+        )
+        await trio.serve_listeners(serve, list(listeners))
+
+    def _reserve(self, body_bytes: int) -> AbstractAsyncContextManager[object]:
+        return self._uploading if body_bytes > TEXT_BYTES_MAX else nullcontext()
+
+    async def _respond(self, request: Request) -> Response:
+        if not is_own_host(request):
+            return self._refuse(HTTPStatus.MISDIRECTED_REQUEST, "open the office at 127.0.0.1")
+        if request.method not in {"GET", "POST"}:
+            return replace(self._refuse(HTTPStatus.METHOD_NOT_ALLOWED, "unsupported method"), allow="GET, HEAD, POST")
+        if not is_same_origin(request):
+            return self._refuse(HTTPStatus.FORBIDDEN, "this request came from another site. Nothing was changed")
+        if request.method == "POST":
+            try:
+                return self._post(request)
+            except BadForm as error:
+                return self._refuse(HTTPStatus.BAD_REQUEST, str(error))
+        if request.path in self._files:
+            return self._files[request.path]
+        if not self._access.is_signed_in(request):
+            return self._sign_in_page()
+        if request.path == "/job":
+            return await self._job_page(request)
+        return await trio.to_thread.run_sync(self._page, request, abandon_on_cancel=True)
+
+    def _post(self, request: Request) -> Response:
+        if request.path != "/sign-in" and not self._access.is_signed_in(request):
+            return self._sign_in_page("The office was restarted, or you are not signed in. Nothing was changed.")
+        data = parse_form(request.headers.get("content-type", ""), request.body)
+        if request.path == "/sign-in":
+            if (cookie := self._access.sign_in(data.text("token"))) is None:
+                return self._sign_in_page("This access token is wrong. It changes each time the office starts.")
+            return replace(_redirect("/"), headers={**_redirect("/").headers, "set-cookie": cookie})
+        if not self._access.is_form_token(data.text("_token")):
+            return self._refuse(HTTPStatus.FORBIDDEN, "this form has expired. Nothing was changed: reload its page")
+        if request.path == "/confirm":
+            return _redirect("/job", id=self._jobs.confirm(data.text("job")))
+        if request.path not in self._routes.actions:
+            return self._refuse(HTTPStatus.NOT_FOUND, "there is no such form")
+        if detour := self._detour(request.path):
+            return _redirect(detour)
+        job = Job(self._routes.actions[request.path], data, self._form_page(data))
+        return _redirect("/job", id=self._jobs.submit((request.path, data.digest()), job))
+
+    def _form_page(self, data: FormData) -> str:
+        back = data.text("_page")
+        return back if back.partition("?")[0] in self._routes.pages and back.isascii() and back.isprintable() else "/"
+
+    def _detour(self, path: str) -> str | None:
+        """Allow nothing but creating the event until it exists, and then nothing but its backup until that is made."""
+        step = "/create" if not self._office.is_open else "/backup" if self._office.needs_backup else None
+        if step is None:
+            return "/" if path == "/create" else None
+        return None if path.startswith(step) else step
+
+    async def _job_page(self, request: Request) -> Response:
+        job = self._jobs.get(request.query.get("id", ""))
+        if job is None:
+            return self._refuse(HTTPStatus.GONE, "this result is no longer available. Check the page before you retry")
+        with trio.move_on_after(JOB_WAIT_S):
+            await job.finished.wait()
+        page = Page("progress.html", progress=job.progress)
+        match job.outcome:
+            case None:
+                pass
+            case Done(to=to):
+                return _redirect(to or job.back, job=job.id)
+            case Failed():
+                return _redirect(job.back, job=job.id)
+            case Download() as download:
+                return _download(download)
+            case Preview() as preview:
+                page = Page("preview.html", preview=preview, job=job)
+            case Page() as page:
+                pass
+        return self._render(page, request, Visit(self._office, {}), here=job.back)
+
+    def _page(self, request: Request) -> Response:
+        visit = Visit(self._office, request.query)
+        try:
+            self._office.open_if_created()
+            if detour := self._detour(request.path):
+                return _redirect(detour)
+            if request.path not in self._routes.pages:
+                return self._refuse(HTTPStatus.NOT_FOUND, "there is no such page")
+            if self._office.is_open and self._office.config is None:
+                with visit.read(REPLICA):
+                    pass  # Templates need the currency.
+            result = self._routes.pages[request.path](visit)
+            return _download(result) if isinstance(result, Download) else self._render(result, request, visit)
+        except StillLoading as loading:
+            return self._render(Page("progress.html", progress=loading.progress), request, visit)
+        except Exception as failure:  # noqa: BLE001  # The user must learn of every failure, including a bug.
+            page = Page("error.html", message=describe_failure(failure))
+            return replace(self._render(page, request, visit), status=HTTPStatus.UNPROCESSABLE_ENTITY)
+
+    def _render(self, page: Page, request: Request, visit: Visit, here: str | None = None) -> Response:
+        office, job = self._office, self._jobs.get(request.query.get("job", ""))
+        query = urlencode({name: value for name, value in request.query.items() if name != "job"})
+        synced_at = min(visit.synced_at or [office.sync.synced_at], key=lambda unix_s: unix_s or 0)
+        frame = {
+            "here": here or request.path + (f"?{query}" if query else ""),
+            "form_token": self._access.new_form_token,
+            "has_navigation": self._detour("/") is None,
+            "duration": format_duration,
+            "sync_state": office.sync.state,
+            "age_s": None if synced_at is None else max(0, int(time.time() - synced_at)),
+            "done": job.outcome if job and isinstance(job.outcome, Done) else None,
+            "failed": job if job and isinstance(job.outcome, Failed) else None,
+        }
+        html = render(office, page.template, frame | page.context)
+        return Response(HTTPStatus.OK, _HTML, html.encode("utf-8", "replace"), headers=HEADERS)
+
+    def _sign_in_page(self, error: str = "") -> Response:
+        return self._public_page(HTTPStatus.FORBIDDEN, "sign_in.html", error)
+
+    def _refuse(self, status: int, reason: str) -> Response:
+        return self._public_page(status, "error.html", reason)
+
+    def _public_page(self, status: int, template: str, message: str) -> Response:
+        """Render a page that says nothing about the event."""
+        context = {"message": message, "config": None, "has_navigation": False, "done": None, "failed": None}
+        return Response(status, _HTML, render(self._office, template, context).encode(), headers=HEADERS)
+
+
+def _redirect(address: str, **query: str) -> Response:
+    address, _, fragment = address.partition("#")
+    if query:
+        address += ("&" if "?" in address else "?") + urlencode(query)
+    location = f"{address}#{fragment}" if fragment else address
+    return Response(HTTPStatus.SEE_OTHER, _HTML, b"", headers={**HEADERS, "location": location})
+
+
+def _download(download: Download) -> Response:
+    headers = {**HEADERS, "content-disposition": f"attachment; filename*=UTF-8''{quote(download.name, safe='')}"}
+    if isinstance(download.content, Path):
+        return Response(HTTPStatus.OK, download.content_type, b"", headers=headers, file=download.content)
+    return Response(HTTPStatus.OK, download.content_type, download.content, headers=headers)

@@ -1,0 +1,188 @@
+"""Background sync: the manager device stays on the mesh, and steps aside whenever a command or a form needs it.
+
+Commands and forms therefore open the manager as they always do (:func:`mesh.shell.system.lock.share_directory`).
+Whatever they appended is published as soon as the sync resumes.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, NoReturn
+
+import trio
+
+from mesh.core.kinds import Lane, Role
+from mesh.errors import LocalError, TapmeshError
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.net.network import Network, NetworkSettings
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.office.publishing import PublishingRound
+from mesh.shell.office.registry_recovery import recover_registry
+from mesh.shell.office.venue import build_bootstrap
+from mesh.shell.service.status import StatusReporter
+from mesh.shell.service.status_socket import StatusSocketError, serve_status
+from mesh.shell.system.files import replace_advisory_file
+from mesh.shell.system.lock import StoreInUse, is_awaited, is_locked, lock_directory
+
+SYNCED_FILE: Final = "last-sync"
+"""Its modification time is that of the last sync, so that the age is known after a restart."""
+POLL_S: Final = 0.1
+RESUME_S: Final = 0.7
+"""A command opens the manager several times in a row. The sync resumes once it has been free for this long."""
+ZONE_VISIT_S: Final = 8.0
+RETRY_S: Final = 5.0
+ROUND_S_MAX: Final = 600.0
+_SAVE_S: Final = 30.0
+
+
+class BackgroundSync:
+    """:meth:`run` needs a thread of its own, because waiting for the lock blocks. Other threads read the attributes."""
+
+    def __init__(self, venue: Path, settings: NetworkSettings) -> None:
+        self._venue, self._directory, self._settings = venue, venue / MANAGER_DIRECTORY, settings
+        self.state = "Starting"
+        self.synced_at: float | None = None
+        """When the office last had all entries of a connected device, in Unix seconds."""
+        self.reached: tuple[str, ...] = ()
+        """The devices that confirmed the last publishing round."""
+        self._saved_at = 0.0
+        self._published: object = None
+        self._zones_seen: dict[str, str] = {}
+        self._is_paused = self._has_started = False
+        self._round_wanted: threading.Event | None = None
+        with suppress(OSError):
+            self.synced_at = (self._directory / SYNCED_FILE).stat().st_mtime
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Keep the sync from resuming, so that nothing arrives between checking a preview and applying it."""
+        self._is_paused = True
+        try:
+            with lock_directory(self._directory):
+                pass  # The sync has stepped aside.
+            yield
+        finally:
+            self._is_paused = False
+
+    def sync_now(self) -> tuple[str, ...]:
+        """Block until a new publishing round has ended, and return the names of the devices that it reached."""
+        was_paused, self._is_paused = self._is_paused, False
+        self._round_wanted = finished = threading.Event()
+        try:
+            if not finished.wait(ROUND_S_MAX):
+                raise LocalError(f"the office could not sync ({self.state}). Try again")
+        finally:
+            self._is_paused = was_paused
+        return self.reached
+
+    async def run(self) -> NoReturn:
+        while True:
+            try:
+                await self._sync_until_needed()
+            except* StoreInUse:
+                pass
+            except* (TapmeshError, OSError) as errors:
+                self.state = f"Sync failed: {first_error(errors)}"
+                await trio.sleep(RETRY_S)
+            self.state = "Sync is paused while a change or a command is running"
+            await self._wait_until_free()
+
+    async def _wait_until_free(self) -> None:
+        free_at = trio.current_time() + RESUME_S
+        while trio.current_time() < free_at:
+            await trio.sleep(POLL_S)
+            if self._is_paused or is_locked(self._directory):
+                free_at = trio.current_time() + RESUME_S
+
+    async def _sync_until_needed(self) -> None:
+        if not self._has_started:
+            await build_bootstrap(self._venue)  # Logs any change that an interrupted command left out.
+            self._has_started = True
+        async with open_device(self._directory) as device:
+            async with trio.open_nursery() as nursery:
+                config = device.venue.document()
+                device.node.zone = "" if config is None else config.zones[0]
+                network = Network(device, self._settings)
+                await nursery.start(network.run)
+                nursery.start_soon(self._visit_zones, device, network)
+                nursery.start_soon(self._serve_status, device)
+                while not (self._is_paused or is_awaited(self._directory)):
+                    self._observe(device)
+                    await trio.sleep(POLL_S)
+                nursery.cancel_scope.cancel()
+            await device.checkpoints.wait_until_saved()
+
+    async def _serve_status(self, device: Device) -> None:
+        """The night report asks the running program for its links."""
+        with suppress(StatusSocketError):
+            async with serve_status(self._directory, StatusReporter(device).report):
+                await trio.sleep_forever()
+
+    def _observe(self, device: Device) -> None:
+        now = time.time()
+        peers = device.node.status(trio.current_time()).peers
+        if not peers:
+            self.state = "No device is connected"
+        elif (backlog := device.node.backlog(trio.current_time())) is not None:
+            self.state = f"Catching up: {backlog.percent}%"
+        else:
+            self.state = "Connected"
+            if any(peer.in_step for peer in peers):
+                self.synced_at = now
+        if self.synced_at == now and now - self._saved_at > _SAVE_S:
+            self._saved_at = now
+            with suppress(OSError):
+                replace_advisory_file(self._directory / SYNCED_FILE, b"")
+
+    async def _visit_zones(self, device: Device, network: Network) -> NoReturn:
+        """Publish to every device when there is something new. Otherwise follow a gateway, or the zones in turn."""
+        move_at = trio.current_time() + ZONE_VISIT_S
+        while True:
+            if self._round_wanted is not None or self._published != _own_heads(device):
+                await self._publish(device, network)
+            elif trio.current_time() >= move_at:
+                peers = device.node.status(trio.current_time()).peers
+                recover_registry(self._venue, device, has_synced=any(peer.in_step for peer in peers))
+                zone = self._next_zone(device)
+                if zone != device.node.zone and not any(Role.GATEWAY in peer.peer.roles for peer in peers):
+                    await network.move(zone)
+                move_at = trio.current_time() + ZONE_VISIT_S
+            network.on_found = lambda peer: self._zones_seen.update({peer.node: peer.zone})
+            await trio.sleep(POLL_S)
+
+    def _next_zone(self, device: Device) -> str:
+        zones, config = set(self._zones_seen.values()), device.venue.document()
+        if config is not None and self._settings.peers:  # A device given by its address announces no zone.
+            zones |= set(config.zones)
+        later = (zone for zone in zones if zone > device.node.zone)
+        return min(later, default=min(zones, default=device.node.zone))
+
+    async def _publish(self, device: Device, network: Network) -> None:
+        heads, wanted = _own_heads(device), self._round_wanted
+        publishing = PublishingRound(device, network, open_authority(self._venue / AUTHORITY_DIRECTORY).released())
+        await publishing.run()
+        await device.replica.flushed()
+        recover_registry(self._venue, device, has_synced=publishing.was_in_sync)
+        self._zones_seen |= {node: peer.zone for node, peer in publishing.discovered.items()}
+        self._published, self.reached = heads, tuple(sorted(one.name for one in publishing.reached.values()))
+        if network.settings != self._settings or not network.links:
+            network.settings = self._settings
+            await network.move(self._next_zone(device))
+        if wanted is not None:
+            self._round_wanted = None
+            wanted.set()
+
+
+def _own_heads(device: Device) -> object:
+    logs = device.node.frontier.logs
+    own = (log_id for log_id in device.own_logs if log_id in logs and logs[log_id].genesis.lane is Lane.CONTROL)
+    return {log_id: logs[log_id].heads() for log_id in own}
+
+
+def first_error(error: BaseException) -> BaseException:
+    """Unwrap the exception groups that nurseries add."""
+    return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error

@@ -1,0 +1,118 @@
+"""`tapmesh office` in a thread of this process, and a client that fills in its forms as a browser would."""
+
+import threading
+import time
+from contextlib import closing, contextmanager
+from html.parser import HTMLParser
+
+import httpx2
+import trio
+
+from gateway.office.cli import serve_office
+from gateway.office.office import Office
+from gateway.office.pages import ROUTES
+from mesh.shell.join.server import JoinServerOptions
+from mesh.shell.net.network import Endpoint, NetworkSettings
+
+WAIT_S_MAX = 120
+
+
+class Document(HTMLParser):
+    """A response. `forms` has the action and the (name, value) pairs that each form would submit untouched."""
+
+    def __init__(self, response):
+        super().__init__()
+        self.status, self.body, self.headers = response.status_code, response.content, response.headers
+        self.url, self.html = response.url, response.text if "html" in response.headers["content-type"] else ""
+        self.forms, self.links, self._words, self._select = [], [], [], None
+        self.feed(self.html)
+        self.text = " ".join(" ".join(self._words).split())
+
+    def handle_data(self, data):
+        self._words.append(data)
+
+    def handle_starttag(self, tag, attrs):
+        attrs = dict(attrs)
+        if tag == "a":
+            self.links.append(attrs.get("href"))
+        elif tag == "form":
+            self.forms.append((attrs.get("action"), {}))
+        elif tag == "select":
+            self._select = attrs["name"]
+        elif tag == "option" and ("selected" in attrs or self._select not in self.forms[-1][1]):
+            self.forms[-1][1][self._select] = [attrs["value"]]
+        elif tag == "input" and (attrs.get("type") not in {"file", "checkbox", "radio"} or "checked" in attrs):
+            self.forms[-1][1].setdefault(attrs["name"], []).append(attrs.get("value") or "")
+
+    def fields(self, action):
+        return next(fields for target, fields in self.forms if target == action)
+
+
+class OfficeBrowser:
+    def __init__(self, address, office=None):
+        self.origin, _, self.token = address.partition("/#")
+        self.office = office
+        self.http = httpx2.Client(base_url=self.origin, follow_redirects=True, timeout=WAIT_S_MAX, trust_env=False)
+        self.post("/sign-in", {"token": self.token})
+
+    def close(self):
+        self.http.close()
+
+    def get(self, path):
+        return self._finished(self.http.get(path))
+
+    def post(self, action, fields, files=None):
+        return self._finished(self.http.post(action, data=fields, files=files, headers={"origin": self.origin}))
+
+    def submit(self, document, action, /, **values):
+        """Submit the first form with this action. Bytes are uploaded as a file, and None clears a checkbox."""
+        files = {name: ("upload", value) for name, value in values.items() if isinstance(value, bytes)}
+        fields = document.fields(action) | values
+        texts = {name: value for name, value in fields.items() if name not in files and value is not None}
+        return self.post(action, texts, files or None)
+
+    def confirm(self, preview):
+        return self.submit(preview, "/confirm")
+
+    def wait_for(self, path, text):
+        """Reload a page until it shows `text`."""
+        deadline = time.monotonic() + WAIT_S_MAX
+        while text not in (document := self.get(path)).text:
+            assert time.monotonic() < deadline, document.text
+            time.sleep(0.2)
+        return document
+
+    def _finished(self, response):
+        """Reload a progress page until the work is done. The server holds each request for a moment."""
+        deadline = time.monotonic() + WAIT_S_MAX
+        while 'id="working"' in (document := Document(response)).html:
+            assert time.monotonic() < deadline, document.text
+            response = self.http.get(response.url)
+        return document
+
+
+@contextmanager
+def running_office(venue, peers=()):
+    """Yield a signed-in browser. The office looks only for `peers`, and listens only on loopback."""
+    anywhere = Endpoint("127.0.0.1", 0)
+    network = NetworkSettings(anywhere, tuple(peers), mdns=False)
+    joining = JoinServerOptions(anywhere, mdns=False, interface=None, until_all_joined=False)
+    started, handles = threading.Event(), []
+
+    async def serve(office):
+        async with trio.open_nursery() as nursery:
+            address = await nursery.start(serve_office, office, 0)
+            handles.extend((address, trio.lowlevel.current_trio_token(), nursery.cancel_scope))
+            started.set()
+
+    with closing(Office(venue, network, joining, ROUTES.sources)) as office:
+        thread = threading.Thread(target=trio.run, args=(serve, office), daemon=True)
+        thread.start()
+        assert started.wait(WAIT_S_MAX)
+        address, token, scope = handles
+        try:
+            with closing(OfficeBrowser(address, office)) as browser:
+                yield browser
+        finally:
+            token.run_sync_soon(scope.cancel)
+            thread.join(WAIT_S_MAX)
