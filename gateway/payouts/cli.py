@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from gateway.payouts import cli_claims, reports
-from gateway.payouts.cli_claims import fetched_text, json_option, page_errors, page_options
+from gateway.payouts.cli_claims import json_option, page_errors, page_options
 from gateway.payouts.connections import connect_office
 from gateway.upstreams.settlement import parse_upstream
 from mesh.commands.inspection import print_json
@@ -72,7 +72,7 @@ def run(
     office = connect_office(venue, network)
     with open_claims(venue, page, use_page=not no_page) as claims, page_errors("Nothing was signed"):
         if claims.page is not None:
-            click.echo(fetched_text(claims.fetch()), err=True)
+            click.echo(reports.fetched_text(claims.fetch()), err=True)
         with office.holdings() as holdings:
             plan = plan_run(holdings, claims.store.load(), allow_missing_taps=allow_missing_taps)
     if not as_json:

@@ -20,11 +20,10 @@ from mesh.commands.publish import office_command
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX
-from mesh.payouts.claim_import import WristbandIndex, read_claims
 from mesh.payouts.runs import short_id
-from mesh.payouts.selection import ClaimStatus, by_wristband, classify_claims
+from mesh.payouts.selection import ClaimStatus, by_wristband
 from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.claims import Claims, Fetched, open_claims
+from mesh.shell.office.claims import Claims, open_claims
 from mesh.shell.office.guest_page import GuestPageError
 from mesh.shell.service.night import open_holdings
 from mesh.views.device_views import DeviceViews
@@ -54,11 +53,6 @@ def page_errors(consequence: str) -> Iterator[None]:
         raise GuestPageError(f"{error}. {consequence}. If the page has been shut down, add --no-page") from error
 
 
-def fetched_text(fetched: Fetched) -> str:
-    text = f"Fetched {format_count(fetched.new, 'new claim')}; the guest page has {fetched.on_page:,}."
-    return text + (f" Skipped as damaged or invalid: {len(fetched.unreadable):,}." if fetched.unreadable else "")
-
-
 @click.command()
 @venue_option
 @_PAGE
@@ -70,7 +64,7 @@ def fetch(venue: Path, page: str | None) -> None:
     with open_claims(venue, page, use_page=True) as claims:
         if claims.page is None:
             raise LocalError("the event has no guest page. Set one with 'tapmesh venue edit --guest-page URL'")
-        echo(fetched_text(claims.fetch()))
+        echo(reports.fetched_text(claims.fetch()))
 
 
 @click.command("import")
@@ -87,24 +81,11 @@ def import_command(file: Path, venue: Path, *, dry_run: bool) -> None:
     dialogue = ImportDialogue(dry_run)
     data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of claims")
     with _open(venue) as (claims, views):
-        index, known = WristbandIndex(views.cards.cards()), claims.store.ids()
-        listed = read_claims(data, index, claims.commitments, time.time_ns() // 1_000_000, note=dialogue.note)
-        new = [claim for claim in listed if claim.id not in known]
-        summary = f"{format_count(len(new), 'new claim')}; already imported: {len(listed) - len(new):,}."
-        if dry_run:
-            echo(f"The list has {summary}")
-            dialogue.end_dry_run()
-            return
-        claims.add(new)
-        echo(f"Imported {summary}")
-        groups = by_wristband(claims.store.load())
-        statuses = [
-            classify_claims(groups[claim.wristband], views.cards.payouts.of(claim.wristband))[claim.id]
-            for claim in listed
-        ]
-    if count := statuses.count(ClaimStatus.RETURNED):
-        echo(f"Not paid again, because the transfer was returned: {count:,}. Correct the row, or raise its 'attempt'.")
-    if count := statuses.count(ClaimStatus.COMPETING):
+        imported = claims.import_list(views, data, time.time_ns() // 1_000_000, dialogue.note, dry_run=dry_run)
+    echo_lines(reports.import_lines(imported, dry_run=dry_run))
+    if dry_run:
+        dialogue.end_dry_run()
+    elif count := imported.statuses[ClaimStatus.COMPETING]:
         echo(f"Competing claims: {count:,}. See: {office_command(venue, 'payouts', 'claims', '--competing')}")
 
 

@@ -15,6 +15,7 @@ from mesh.payouts.payee import format_iban
 from mesh.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
 from mesh.payouts.runs import Run, short_id, total_minor
 from mesh.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
+from mesh.shell.office.claims import Fetched, Imported
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payable import Hold
@@ -22,12 +23,12 @@ from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 Document = dict[str, Any]
 
-_METHODS: Final = {
+METHOD_LABELS: Final = {
     PayoutMethod.TRANSFER: "SEPA transfers",
     PayoutMethod.OTHER_TRANSFER: "Other transfers",
     PayoutMethod.DONATION: "Donations",
 }
-_STATES: Final = {
+STATE_LABELS: Final = {
     PayoutState.PENDING: "signed",
     PayoutState.RELEASED: "exported",
     PayoutState.RETURNED: "returned",
@@ -52,13 +53,25 @@ _HELD_SHOWN_MAX: Final = 50
 _DIGITS_SHOWN: Final = 4
 
 
+def fetched_text(fetched: Fetched) -> str:
+    text = f"Fetched {format_count(fetched.new, 'new claim')}; the guest page has {fetched.on_page:,}."
+    return text + (f" Skipped as damaged or invalid: {len(fetched.unreadable):,}." if fetched.unreadable else "")
+
+
+def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
+    verb = "The list has" if dry_run else "Imported"
+    yield f"{verb} {format_count(imported.new, 'new claim')}; already imported: {imported.known:,}."
+    if count := imported.statuses[ClaimStatus.RETURNED]:
+        yield f"Not paid again, because the transfer was returned: {count:,}. Correct the row, or raise its 'attempt'."
+
+
 def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency) -> list[str]:
     """Return a table of the number and sum of payments by method."""
     counts, sums = Counter[PayoutMethod](), Counter[PayoutMethod]()
     for method, amount_minor in amounts:
         counts[method] += 1
         sums[method] += amount_minor
-    rows = [(label, counts[method], sums[method]) for method, label in _METHODS.items() if counts[method]]
+    rows = [(label, counts[method], sums[method]) for method, label in METHOD_LABELS.items() if counts[method]]
     rows.append(("Total", counts.total(), sums.total()))
     return format_table([(label, f"{count:,}", currency.format(total)) for label, count, total in rows], "<>")
 
@@ -121,7 +134,7 @@ def runs_lines(runs: Sequence[Run], currency: Currency) -> list[str]:
     rows = [
         (run.name, _local_time(run.signed_ms), label, f"{len(group):,}", currency.format(total_minor(group)))
         for run in runs
-        for state, label in _STATES.items()
+        for state, label in STATE_LABELS.items()
         if (group := run.in_state(state))
     ]
     header = ("Run", "Signed", "State", "Payouts", "Amount")
@@ -145,8 +158,8 @@ def payouts_lines(payouts: Sequence[SignedPayout], currency: Currency) -> list[s
         (
             payout.id.hex(),
             wristband_number(payout.body.card),
-            _METHODS[payout.body.method].removesuffix("s"),
-            _STATES[payout.state],
+            METHOD_LABELS[payout.body.method].removesuffix("s"),
+            STATE_LABELS[payout.state],
             currency.format(payout.body.amount_minor),
         )
         for payout in payouts
@@ -164,7 +177,7 @@ def claim_documents(views: DeviceViews, claims: Iterable[StoredClaim], *, show_a
             own = [one for one in payouts if one.body.claim == claim.id and one.state is not PayoutState.CANCELLED]
             status = statuses[claim.id].value
             if statuses[claim.id] is ClaimStatus.ACTIVE:
-                status = _STATES[own[-1].state] if own else "open"
+                status = STATE_LABELS[own[-1].state] if own else "open"
             shown = payee and (format_iban(payee.account) if show_accounts else f"...{payee.account[-_DIGITS_SHOWN:]}")
             yield {
                 "claim": claim.id.hex(),

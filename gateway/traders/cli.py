@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from dataclasses import replace
 from datetime import date, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -13,7 +11,7 @@ from typing import Any, Final
 import click
 import trio
 
-from gateway.traders import drafts, text
+from gateway.traders import actions, drafts, text
 from gateway.traders.bar_nights import BarNightReader
 from gateway.traders.book import TraderBook, payment_id
 from gateway.traders.evidence import check_documents, verify_evidence
@@ -25,7 +23,6 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import fetch_entries, network_options, publishing_advice, sync_with_devices
 from mesh.commands.report_source import NightType, ReportRequest, open_verified_archive
 from mesh.core.certificate import parse_venue_root
-from mesh.entries.sale import RATE_MAX
 from mesh.errors import LocalError
 from mesh.limits import NIGHTS_MAX
 from mesh.shell.identity.keys import read_certificate
@@ -34,11 +31,9 @@ from mesh.shell.service.night import open_holdings
 from mesh.translations import LANGUAGES, load_catalogue
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import NightChoice
-from mesh.views.reports.labels import register_labels
 
 _Command = Callable[..., None]
 _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-_PAYMENT_MINOR_MAX: Final = 10**12
 _NIGHT: Final = click.IntRange(1, NIGHTS_MAX)
 
 
@@ -48,12 +43,10 @@ class _Percent(click.ParamType):  # type: ignore[type-arg]
     name = "percent"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        match = re.fullmatch(r"([0-9]{1,3})(?:[.,]([0-9]{1,2}))?\s*%?", str(value).strip())
-        if match is None or (rate := int(match[1] + (match[2] or "").ljust(2, "0"))) > RATE_MAX:
-            self.fail(
-                f"{value!r} is not a percentage from 0 to 100 with at most two decimals, such as 12.5.", param, ctx
-            )
-        return rate
+        try:
+            return drafts.parse_rate(str(value))
+        except drafts.Refused as error:
+            self.fail(f"{error}.", param, ctx)
 
 
 def _office_options(command: _Command) -> _Command:
@@ -138,21 +131,9 @@ def assign(
     or fingerprint of a reader or till. A name includes replaced devices; after a replacement, assign the bar again.
     """
     nights = _select_nights(from_night, night)
-    stated: dict[str, Any] = {"rate": rate, "vat_rate": vat_rate, "is_on_net": on_net}
 
     async def work(office: TraderOffice) -> None:
-        trader = drafts.name_trader(office.book, name) if bars else office.book.find(name)
-        commission = replace(trader.commission, **{key: value for key, value in stated.items() if value is not None})
-        registers = drafts.find_registers(office.registers, bars)
-        assignment = drafts.draft_assignment(office.book, replace(trader, commission=commission), registers, nights)
-        await office.sign(filter(None, [assignment]))
-        if office.book.get(name) is None:
-            echo(f"Added the trader {trader.name}.")
-        if labels := ", ".join(register_labels(registers).values()):
-            echo(f"Assigned to {trader.name}, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}.")
-        echo(f"Commission for {trader.name}: {text.commission_text(commission)}.")
-        if assignment is None:
-            echo("This was already recorded. Nothing was changed.")
+        echo_lines(await actions.assign(office, name, bars, nights, rate=rate, vat_rate=vat_rate, is_on_net=on_net))
 
     _at_office(work, **options)
 
@@ -166,10 +147,7 @@ def unassign(bars: Sequence[str], from_night: int | None, night: int | None, **o
     nights = _select_nights(from_night, night)
 
     async def work(office: TraderOffice) -> None:
-        registers = drafts.find_registers(office.registers, bars)
-        await office.sign(filter(None, [drafts.draft_assignment(office.book, None, registers, nights)]))
-        labels = ", ".join(register_labels(registers).values())
-        echo(f"The organiser's own, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}.")
+        echo(await actions.unassign(office, bars, nights))
 
     _at_office(work, **options)
 
@@ -193,19 +171,19 @@ def pay(name: str, amount: str, when: datetime | None, *, received: bool, again:
     Repeating the command records nothing more. 'tapmesh traders cancel-payment' corrects a mistake.
     """
     day = None if when is None else when.date()
-    if day is not None and not date(2000, 1, 1) <= day <= _today():
-        raise click.UsageError(f"{day} is in the future or too long ago. Record a payment once it has been made.")
+    try:
+        drafts.check_payment_day(day, _today())
+    except drafts.Refused as error:
+        raise click.UsageError(f"{error}.") from error
 
     async def work(office: TraderOffice) -> None:
-        trader, currency = office.book.find(name), office.config.currency
-        amount_minor = currency.parse(amount, maximum_minor=_PAYMENT_MINOR_MAX) * (-1 if received else 1)
-        if not again and (equal := drafts.find_equal_payment(office.book, trader, amount_minor, day)):
-            echo(f"Already recorded: {text.payment_text(equal, currency)}. For a further payment, add --again.")
-            return
-        payment = drafts.draft_payment(office.book, trader, amount_minor, day or _today())
-        await office.sign([payment])
-        echo(f"Recorded {text.payment_text(payment, currency)}.")
-        echo(f"To undo this, run: tapmesh traders cancel-payment {payment_id(payment)}")
+        payment, is_new = await actions.pay(office, name, amount, day, _today(), received=received, again=again)
+        described = text.payment_text(payment, office.config.currency)
+        if is_new:
+            echo(f"Recorded {described}.")
+            echo(f"To undo this, run: tapmesh traders cancel-payment {payment_id(payment)}")
+        else:
+            echo(f"Already recorded: {described}. For a further payment, add --again.")
 
     _at_office(work, **options)
 
@@ -217,10 +195,7 @@ def cancel_payment(identifier: str, **options: Any) -> None:
     """Cancel a payment that was recorded by mistake. 'tapmesh traders list' shows its ID."""
 
     async def work(office: TraderOffice) -> None:
-        cancellation, is_new = drafts.draft_cancellation(office.book, identifier)
-        await office.sign([cancellation] if is_new else [])
-        verb = "Cancelled" if is_new else "Already cancelled:"
-        echo(f"{verb} {text.payment_text(cancellation, office.config.currency)}.")
+        echo(await actions.cancel_payment(office, identifier))
 
     _at_office(work, **options)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import date
@@ -9,6 +10,7 @@ from datetime import date
 from gateway.traders.book import Trader, TraderBook, payment_id
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
+from mesh.entries.sale import RATE_MAX
 from mesh.entries.trader import ORGANISER, Assignment, Commission, Payment
 from mesh.errors import LocalError
 from mesh.limits import NAME_BYTES_MAX, NIGHTS_MAX, TRADER_BARS_MAX
@@ -18,6 +20,19 @@ ALL_NIGHTS = range(1, NIGHTS_MAX + 1)
 
 class Refused(LocalError):
     """The request is invalid or ambiguous. Nothing was signed."""
+
+
+def parse_rate(text: str) -> int:
+    """Return a percentage in hundredths of a percent."""
+    match = re.fullmatch(r"([0-9]{1,3})(?:[.,]([0-9]{1,2}))?\s*%?", text.strip())
+    if match is None or (rate := int(match[1] + (match[2] or "").ljust(2, "0"))) > RATE_MAX:
+        raise Refused(f"{text!r} is not a percentage from 0 to 100 with at most two decimals, such as 12.5")
+    return rate
+
+
+def check_payment_day(day: date | None, today: date) -> None:
+    if day is not None and not date(2000, 1, 1) <= day <= today:
+        raise Refused(f"{day} is in the future or too long ago. Record a payment once it has been made")
 
 
 def find_registers(known: Sequence[DeviceCertificate], queries: Sequence[str]) -> list[DeviceCertificate]:

@@ -12,7 +12,7 @@ import trio
 from click.core import ParameterSource
 
 from mesh.commands import cases_text
-from mesh.commands.cases_find import find_by_number, find_by_top_up, parse_moment
+from mesh.commands.cases_find import find_by_number, find_by_top_up
 from mesh.commands.cases_json import (
     Fields,
     cases_document,
@@ -42,7 +42,7 @@ from mesh.shell.office.cases import record_decision, record_top_up_credit
 from mesh.shell.service.cases import open_cases
 from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
-from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery
+from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case, select_wristband
 from mesh.views.wristbands.evidence import InvalidProof, verify_proof
 
@@ -189,7 +189,7 @@ def find(
     with exit_on_error():
         if (number is None) == ({till, amount, at} == {None}):
             raise LocalError("give either a wristband's number, or at least one of --till, --amount and --at")
-        query = TopUpQuery(till, at=None if at is None else parse_moment(at), within_minutes=within)
+        query = TopUpQuery(till, at=None if at is None else parse_moment(at, "--at"), within_minutes=within)
         directory = _source_directory(None, **location)
         document = (
             find_by_top_up(directory, query, amount, limit) if number is None else find_by_number(directory, number)

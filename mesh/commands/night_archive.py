@@ -16,14 +16,13 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.night import NIGHT_ENDERS
-from mesh.shell.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive, write_archive
-from mesh.shell.identity.keys import load_identity, read_certificate
+from mesh.shell.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
+from mesh.shell.identity.keys import read_certificate
 from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.service.night import live_status, open_holdings
+from mesh.shell.service.night import open_holdings
+from mesh.shell.service.night_archive import archive_night
 from mesh.shell.service.night_end import end_night
-from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.views.night.assemble import night_report
 from mesh.views.night.division import Night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import current_night, find_nights
@@ -60,32 +59,27 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         path = resolve_device_directory(place, directory)
         if (path / MANAGER_DIRECTORY).is_dir():
             path /= MANAGER_DIRECTORY
-        identity, live = load_identity(path), live_status(path)
         with open_holdings(path) as holdings:
             freeze_loaded_objects()
-            nights = find_nights(holdings.views)
-            report = night_report(holdings, unix_ms(), live, number or _choose_night(holdings, nights))
-            night = nights[report.night - 1]
-            stem = "corrections" if night.is_corrections else f"night-{night.number}"
-            out = out or Path(f"{stem}{'' if report.is_complete else '-incomplete'}.zip")
+            number = number or _choose_night(holdings, find_nights(holdings.views))
             with _listing_what_is_missing(path), progress_bar("archiving") as on_progress:
-                checked = write_archive(
-                    out,
-                    identity,
+                archived = archive_night(
+                    path,
                     holdings,
-                    report,
+                    number,
+                    lambda name: out or Path(name),
                     night_lines,
                     allow_incomplete=incomplete,
-                    live=live,
                     on_progress=on_progress,
                 )
-            echo_lines(_written_lines(out, checked, night))
-            is_published = end_night(path, holdings, report)
+            night = archived.night
+            echo_lines(_written_lines(archived.path, archived.checked, night))
+            is_published = end_night(path, holdings, archived.report)
     if not is_published:
         echo("Readers have not been notified. To move them on to the next night, also run this on a gateway.")
     elif not night.is_corrections:
         echo(f"Readers that are still in night {night.number} will close it and move on when they next sync.")
-        if live is None:
+        if not archived.is_running:
             echo("This device must sync first: start it, or at the office run 'tapmesh venue publish'.")
 
 

@@ -82,12 +82,12 @@ class Takings:
                 pass
 
 
-_SUMMED_FIELDS: Final = tuple(member.name for member in fields(Takings) if member.name != "by_method")
+SUMMED_FIELDS: Final = tuple(member.name for member in fields(Takings) if member.name != "by_method")
 
 
 def sum_takings(parts: Iterable[Takings]) -> Takings:
     listed = list(parts)
-    total = Takings(**{name: sum(getattr(part, name) for part in listed) for name in _SUMMED_FIELDS})
+    total = Takings(**{name: sum(getattr(part, name) for part in listed) for name in SUMMED_FIELDS})
     for part in listed:
         total.by_method.update(part.by_method)
     return total
@@ -197,14 +197,14 @@ def compute_takings(
         report.devices[register.serial] = register
         report.shifts.append(ShiftTotals(register, day, signed))
         for start_ms, of_hour in group_by_hour(filter(attrgetter("postings"), records), hour_of).items():
-            _add_records(report.hours[register.serial, start_ms], of_hour)
+            add_records(report.hours[register.serial, start_ms], of_hour)
         all_postings.update(postings_of(records))
     for posting, times in all_postings.items():
         report.products.add(posting, times, name_of)
     return report
 
 
-def _add_records(takings: Takings, records: Sequence[JournalRecord]) -> None:
+def add_records(takings: Takings, records: Sequence[JournalRecord]) -> None:
     takings.sales += len([record for record in records if record.total_minor > 0 and not record.is_refund])
     for posting, times in tally(records).items():
         takings.add(posting, times)

@@ -6,8 +6,7 @@ import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import datetime
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 
 import click
@@ -17,7 +16,6 @@ from gateway.settlement.accounting.takings import TakingsReport, compute_takings
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports import takings_report
-from mesh.commands.inspection import format_time
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
@@ -49,7 +47,7 @@ class _Source:
 
     @classmethod
     def of_ledger(cls, ledger: VenueLedger) -> _Source:
-        logs, takings = ledger.holdings(), partial(ledger.takings, _start_of_hour)
+        logs, takings = ledger.holdings(), partial(ledger.takings, takings_report.start_of_hour)
         logs.fold_closes()
         return cls(logs, ledger.document(), ledger.cashier_names(), takings, ledger.wristband_balances)
 
@@ -59,11 +57,9 @@ class _Source:
 
         def takings(scope: Scope) -> TakingsReport:
             name_of = product_names(views.catalogue.known())
-            return compute_takings(stored_shifts(holdings, scope), _start_of_hour, name_of)
+            return compute_takings(stored_shifts(holdings, scope), takings_report.start_of_hour, name_of)
 
-        def balances() -> dict[bytes, int]:
-            return {card: left for card in views.cards.cards() if (left := views.cards.account(card).balance_minor)}
-
+        balances = partial(takings_report.stored_balances, views)
         return cls(holdings, views.venue.document(), cashier_names(views.staff.known()), takings, balances)
 
 
@@ -112,7 +108,7 @@ def show_takings(
             encode = partial(encode_csv, decimal_comma=decimal_comma)
             for file, rows in (
                 (to_products, takings_report.product_rows(report.products, currency)),
-                (to_csv, takings_report.takings_rows(report, currency, _format_hour)),
+                (to_csv, takings_report.takings_rows(report, currency, takings_report.format_local_hour)),
             ):
                 if file is not None:
                     write_new_file(file, encode(finality.mark_rows(scope.mark_rows(rows))))
@@ -148,7 +144,7 @@ def _text_lines(
     money = partial(format_plain_amount, currency=config.currency)
     return join_sections(
         [f"Takings for {config.name}, {scope.title}, amounts in {config.currency.code}"],
-        takings_report.takings_lines(report, money, _format_hour),
+        takings_report.takings_lines(report, money, takings_report.format_local_hour),
         takings_report.payment_lines(report, money),
         takings_report.deposit_lines(report, money),
         takings_report.cashier_lines(report, money, cashiers),
@@ -156,17 +152,3 @@ def _text_lines(
         takings_report.product_lines(report.products, config.currency),
         finality.lines(),
     )
-
-
-@cache
-def _start_of_hour(time_ms: int) -> int:
-    """Round down to the local hour. The UTC offset may not be a whole number of hours."""
-    try:
-        moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
-    except (ValueError, OverflowError, OSError):
-        return time_ms  # Devices can sign times that are out of range.
-    return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
-
-
-def _format_hour(start_ms: int) -> str:
-    return format_time(start_ms, "%Y-%m-%d %H:%M", zone=None)

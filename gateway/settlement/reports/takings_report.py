@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, fields
-from functools import partial
+from datetime import datetime
+from functools import cache, partial
 from typing import Final
 
 from gateway.settlement.accounting.takings import ProductTotals, Takings, TakingsReport, sum_takings
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
+from mesh.commands.inspection import format_time
 from mesh.commands.sales_table import format_sales
 from mesh.commands.table import format_section, join_sections
 from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
+from mesh.views.device_views import DeviceViews
 from mesh.views.register.day import AdjustmentGroup
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
 from mesh.views.register.z_report import CREDIT_LABELS
@@ -228,3 +231,22 @@ def _extras(takings: Takings) -> tuple[int, ...]:
 
 def _format_all(amounts: Iterable[int], currency: Currency) -> list[str]:
     return [format_plain_amount(amount_minor, currency) for amount_minor in amounts]
+
+
+@cache
+def start_of_hour(time_ms: int) -> int:
+    """Round down to the local hour. The UTC offset may not be a whole number of hours."""
+    try:
+        moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
+    except (ValueError, OverflowError, OSError):
+        return time_ms  # Devices can sign times that are out of range.
+    return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
+
+
+def format_local_hour(start_ms: int) -> str:
+    return format_time(start_ms, "%Y-%m-%d %H:%M", zone=None)
+
+
+def stored_balances(views: DeviceViews) -> dict[bytes, int]:
+    """Return the balances other than zero, by wristband id."""
+    return {card: left for card in views.cards.cards() if (left := views.cards.account(card).balance_minor)}

@@ -22,7 +22,7 @@ from mesh.shell.service.cases import open_cases
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.cases import DoubleSpendCase, select_wristband
+from mesh.views.wristbands.cases import CaseSource, DoubleSpendCase, select_wristband
 from mesh.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
 from mesh.views.wristbands.other_hands import select_dispute
 from mesh.views.wristbands.reimbursements import preview_decision
@@ -57,21 +57,38 @@ class RecordedTopUpCredit:
     outdated_devices: tuple[str, ...]
 
 
-async def record_decision(
-    venue: Path, name: str, action: CaseAction, keep: str | None, first: str | None = None, last: str | None = None
+def plan_decision(
+    source: CaseSource,
+    views: DeviceViews,
+    name: str,
+    action: CaseAction,
+    keep: str | None,
+    first: str | None = None,
+    last: str | None = None,
 ) -> RecordedDecision:
-    """Sign a decision, unless it is already in effect. :func:`select_dispute` describes the other arguments.
+    """Return a decision and its effect, without signing it. :func:`select_dispute` describes the arguments.
 
     Raises `LocalError` if the case is unknown or the decision is refused.
     """
-    async with _open_deciding_manager(venue) as (device, config):
+    if (config := views.venue.document()) is None:
+        raise NoDocument(f"the office has no readable venue configuration: {views.venue.problem()}")
+    require_decision_rules(config)
+    selection = select_dispute(source, name, keep, first, last)
+    draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
+    outdated = _outdated_devices(views, min(config.rules, RULES_ACCOUNTS))
+    return RecordedDecision(selection.case, draft, config.currency, outdated)
+
+
+async def record_decision(
+    venue: Path, name: str, action: CaseAction, keep: str | None, first: str | None = None, last: str | None = None
+) -> RecordedDecision:
+    """Sign the result of :func:`plan_decision`, unless it is already in effect."""
+    async with _open_deciding_manager(venue) as (device, _):
         with open_cases(venue / MANAGER_DIRECTORY) as source:
-            selection = select_dispute(source, name, keep, first, last)
-            draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
-        if draft.is_new:
-            await device.append(Lane.CONTROL, draft.decision.kind, draft.decision.encode())
-        outdated = _outdated_devices(device.views, min(config.rules, RULES_ACCOUNTS))
-        return RecordedDecision(selection.case, draft, config.currency, outdated)
+            planned = plan_decision(source, device.views, name, action, keep, first, last)
+        if planned.draft.is_new:
+            await device.append(Lane.CONTROL, planned.draft.decision.kind, planned.draft.decision.encode())
+        return planned
 
 
 async def record_top_up_credit(venue: Path, number: str, amount: str, till: str, count: int) -> RecordedTopUpCredit:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.payouts.claim import BadClaim, Claim, seal_claim
+from mesh.payouts.claim_import import WristbandIndex, read_claims
 from mesh.payouts.commitments import Commitments
 from mesh.payouts.planning import event_config
 from mesh.payouts.runs import PayoutRefused, select_by_id, short_id
@@ -18,6 +20,7 @@ from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, 
 from mesh.shell.office.claim_store import ClaimStore, open_claim_store
 from mesh.shell.office.guest_page import GuestPageClient, claim_key
 from mesh.shell.service.night import open_holdings
+from mesh.spreadsheets.grid import Note
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import PayoutState
@@ -31,6 +34,14 @@ class Fetched:
     new: int
     unreadable: Sequence[bytes]
     """The ids of the claims that are damaged or invalid. They are not stored."""
+
+
+@dataclass(frozen=True, slots=True)
+class Imported:
+    new: int
+    known: int
+    statuses: Counter[ClaimStatus]
+    """Of all the list's claims. Empty after a dry run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +77,17 @@ class Claims:
         key = self.store.key.public_key
         sealed = ((claim.id, seal_claim(claim, key, secrets.token_bytes(_SEED_BYTES))) for claim in claims)
         self.store.add(sealed, from_page=False)
+
+    def import_list(self, views: DeviceViews, data: bytes, now_ms: int, note: Note, *, dry_run: bool) -> Imported:
+        """Store the new claims of a CSV file or workbook, all or none. Raises `LocalError`."""
+        listed = read_claims(data, WristbandIndex(views.cards.cards()), self.commitments, now_ms, note=note)
+        known, statuses = self.store.ids(), Counter[ClaimStatus]()
+        new = [claim for claim in listed if claim.id not in known]
+        if not dry_run:
+            self.add(new)
+            groups, payouts = by_wristband(self.store.load()), views.cards.payouts
+            statuses.update(classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
+        return Imported(len(new), len(listed) - len(new), statuses)
 
     def choose(self, views: DeviceViews, name: str) -> tuple[Claim, list[Claim]]:
         """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones."""

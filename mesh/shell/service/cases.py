@@ -14,6 +14,7 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.views.night.cases import HeldCases
+from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.cases import CaseSource
 from mesh.views.wristbands.evidence import DoubleSpendProof, verify_proof
 
@@ -32,7 +33,12 @@ def open_cases(directory: Path) -> Iterator[CaseSource]:
                     yield ledger
                 return
     with open_holdings(directory) as holdings:
-        yield HeldCases(holdings, lambda: _stored_proofs(directory, root))
+        yield stored_cases(directory, holdings)
+
+
+def stored_cases(directory: Path, holdings: Holdings) -> CaseSource:
+    """Return the cases of a device whose directory is already open as `holdings`."""
+    return HeldCases(holdings, lambda: _stored_proofs(directory, holdings.views.root))
 
 
 def _stored_proofs(directory: Path, root: VenueRoot) -> Iterator[DoubleSpendProof]:

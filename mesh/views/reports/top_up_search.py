@@ -6,6 +6,7 @@ Only the money logs of tills are read, so the cost does not grow with the sales 
 from __future__ import annotations
 
 import heapq
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -25,6 +26,7 @@ from mesh.views.sales.journal import CASH_IN_OPERATIONS
 
 WITHIN_MINUTES: Final = 15
 MATCHES_SHOWN: Final = 20
+_MOMENT: Final = re.compile(r"(?:(?P<date>2\d{3}-\d\d-\d\d)[ T]+)?(?P<hour>\d\d?)[:.h](?P<rest>\d\d(?::\d\d)?)")
 _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 24 * 60 * _MINUTE_MS
 
@@ -79,6 +81,15 @@ class _Candidate:
 
 _Corrections: TypeAlias = dict[tuple[str, bytes], tuple[int, int, int]]
 """By till and top-up: the time, seq and resulting amount of its last correction."""
+
+
+def parse_moment(text: str, field: str) -> datetime | time:
+    """Parse a local time with an optional date, or raise a `LocalError` that names the `field`."""
+    if match := _MOMENT.fullmatch(text.strip()):
+        clock = f"{match['hour']:0>2}:{match['rest']}"
+        with suppress(ValueError):
+            return datetime.fromisoformat(f"{match['date']} {clock}") if match["date"] else time.fromisoformat(clock)
+    raise LocalError(f"{field} {text!r} is not a time: write it like 21:14 or '2031-07-04 21:14'")
 
 
 def find_top_ups(holdings: Holdings, query: TopUpQuery, limit: int = MATCHES_SHOWN) -> TopUpMatches:

@@ -1,0 +1,224 @@
+"""The takings of a replica, kept current at a cost that follows the new entries.
+
+The totals of each register are saved with the position up to which they reach. Later entries are posted by themselves
+and added, provided that they refer to nothing earlier. Otherwise, and whenever something changes how earlier entries
+count, that one register is read again. The files are a cache: they can be deleted at any time.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+import zlib
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import chain
+from operator import attrgetter
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+import cbor2
+
+from gateway.settlement.accounting.sales_journal import journal_entries
+from gateway.settlement.accounting.takings import SUMMED_FIELDS, Takings, TakingsReport, add_records, sum_takings
+from gateway.settlement.reports.takings_report import start_of_hour
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.chain import Fields
+from mesh.core.kinds import SELLING, Kind
+from mesh.entries.fields import BODY, KIND
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.tap_body import peek_tap
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.scope import NightIndex
+from mesh.views.register.sales import ProductNameLookup
+from mesh.views.sales.journal import Journal, JournalRecord, post_shifts
+from mesh.views.sales.log_order import money_logs_by_id
+from mesh.views.sales.postings import Posting, SalesAccount
+from mesh.views.sales.sale_reader import read_sale
+from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
+
+_FORMAT: Final = 1
+"""Raise this whenever the sales model or the layout of the files changes."""
+_AMOUNTS: Final = attrgetter(*SUMMED_FIELDS)
+_FINGERPRINT_BYTES: Final = 8
+_DESCRIBES_NEXT_ENTRY: Final = frozenset({Kind.SUPPLEMENT, Kind.ADJUSTMENT})
+
+_Unposted: TypeAlias = Mapping[bytes, Mapping[bytes, int]]
+"""See :class:`mesh.views.night.wristbands.WristbandFindings`."""
+_Line: TypeAlias = tuple[int, int, bytes, int, int | None]
+"""(night, account, price list, product, VAT rate)."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Totals:
+    """The takings of one register. An instance is never modified once the index has it."""
+
+    basis: bytes = b""
+    """See :meth:`_Reader.basis`."""
+    last_seq: int = 0
+    """The last entry that was read from the newest log."""
+    is_extensible: bool = True
+    seen: bytes = b""
+    """The joined fingerprints of all taps and receipts. A false match only causes the register to be read again."""
+    hours: Mapping[tuple[int, int], Takings] = field(default_factory=dict)
+    """By night and start of the hour."""
+    lines: Mapping[_Line, SalesTotal] = field(default_factory=dict)
+
+    def plus(self, records: Iterable[JournalRecord]) -> _Totals:
+        hours, lines, nights = dict(self.hours), dict(self.lines), defaultdict[int, list[JournalRecord]](list)
+        for record in records:
+            if record.postings:
+                nights[record.night].append(record)
+        for night, of_night in nights.items():
+            for start_ms, of_hour in group_by_hour(of_night, start_of_hour).items():
+                hours[night, start_ms] = sum_takings([hours.get((night, start_ms), Takings())])
+                add_records(hours[night, start_ms], of_hour)
+            for posting, times in tally(of_night).items():
+                key = night, int(posting.account), posting.catalogue, posting.product, posting.rate
+                lines[key] = replace(lines.get(key, SalesTotal()))
+                lines[key].credit(posting, times)
+        return replace(self, hours=hours, lines=lines)
+
+    def encode(self) -> bytes:
+        hours = [(key, _AMOUNTS(one), dict(one.by_method)) for key, one in self.hours.items()]
+        lines = [(key, one.quantity, one.gross_minor, one.net_minor) for key, one in self.lines.items()]
+        fields = self.basis, self.last_seq, self.is_extensible, self.seen, hours, lines
+        return zlib.compress(cbor2.dumps(fields), level=0)  # For its checksum.
+
+    @classmethod
+    def decode(cls, data: bytes) -> _Totals:
+        basis, last_seq, is_extensible, seen, hour_rows, line_rows = cbor2.loads(zlib.decompress(data))
+        hours: dict[Any, Takings] = {}
+        for key, amounts, by_method in hour_rows:
+            hours[tuple(key)] = takings = Takings(*amounts)
+            takings.by_method.update({PaymentMethod(method): minor for method, minor in by_method.items()})
+        lines: dict[Any, SalesTotal] = {tuple(key): SalesTotal(*total) for key, *total in line_rows}
+        return cls(basis, last_seq, is_extensible, seen, hours, lines)
+
+
+class _Reader:
+    """Brings the totals of registers up to one snapshot."""
+
+    def __init__(self, holdings: Holdings, unposted: _Unposted, nights: NightIndex) -> None:
+        self._holdings, self._unposted, self._nights = holdings, unposted, nights
+
+    def update(self, logs: Sequence[bytes], known: _Totals) -> _Totals:
+        """Return the totals of a register's money logs, which are given oldest first."""
+        last_seq = self._holdings.held_seq(logs[-1])
+        if known.last_seq <= last_seq and known.basis == self.basis(logs, known.last_seq):
+            if known.last_seq == last_seq:
+                return known
+            entries = list(self._entries(logs[-1], known.last_seq + 1))
+            if known.is_extensible and not any(one in known.seen for one in _fingerprints(entries)):
+                return self._add(logs, known, entries)
+        return self._add(logs, _Totals(), [fields for log_id in logs for fields in self._entries(log_id, 1)])
+
+    def basis(self, logs: Sequence[bytes], last_seq: int) -> bytes:
+        """Return a digest of everything that decides how the entries up to `last_seq` of the newest log count."""
+        facts: list[object] = [_FORMAT, time.tzname, time.timezone]
+        for log_id in logs:
+            end = last_seq if log_id == logs[-1] else self._holdings.held_seq(log_id)
+            irregular = self._irregular_ids(log_id)
+            limit = ENTRY_SEQ_MAX if irregular else end
+            starts = [1, *(seq + 1 for seq in self._nights.boundaries(log_id) if seq < limit)]
+            nights = [(seq, self._nights.night_of(log_id, seq)) for seq in starts]
+            unposted = sorted(prefix for prefix, seq in self._unposted.get(log_id, {}).items() if seq <= limit)
+            facts.append((log_id, end, irregular, nights, unposted))
+        return hashlib.sha256(cbor2.dumps(facts)).digest()
+
+    def _irregular_ids(self, log_id: bytes) -> list[bytes]:
+        """Return the ids of the entries after a gap or a fork, whose position does not identify them."""
+        first_seq, fork_seq = self._holdings.held_seq(log_id) + 1, self._holdings.views.trust.contested_from(log_id)
+        first_seq = first_seq if fork_seq is None else min(first_seq, fork_seq)
+        return [one for batch in self._holdings.batches(log_id, first_seq, ENTRY_SEQ_MAX) for one in batch.ids]
+
+    def _add(self, logs: Sequence[bytes], known: _Totals, entries: Sequence[Fields]) -> _Totals:
+        journal = Journal(deduplicate=True, night_of=self._nights.night_of)
+        records = [*chain.from_iterable(post_shifts(entries, journal)), *journal.unposted()]
+        last_seq = self._holdings.held_seq(logs[-1])
+        is_interrupted = bool(entries) and entries[-1][KIND] in _DESCRIBES_NEXT_ENTRY
+        return replace(
+            known.plus(records),
+            basis=self.basis(logs, last_seq),
+            last_seq=last_seq,
+            is_extensible=not (is_interrupted or self._irregular_ids(logs[-1])),
+            seen=known.seen + b"".join(_fingerprints(entries)),
+        )
+
+    def _entries(self, log_id: bytes, first_seq: int) -> Iterator[Fields]:
+        holdings = self._holdings
+        batches = holdings.batches(log_id, first_seq, ENTRY_SEQ_MAX)
+        return journal_entries(batches, holdings.geneses[log_id], self._unposted.get(log_id, {}), holdings.views.root)
+
+
+def _fingerprints(entries: Iterable[Fields]) -> list[bytes]:
+    """Return a short hash of each nonce and tap id that the entries have or refer to."""
+    nonces, tap_ids = set[bytes](), set[bytes]()
+    for fields in entries:
+        if fields[KIND] == Kind.TAP:
+            tap_ids.add(peek_tap(fields[BODY])[0])
+        elif fields[KIND] == Kind.SALE:
+            _, nonce, _, _, tenders, _, _ = read_sale(fields[BODY])
+            nonces.add(b"sale" + nonce)
+            tap_ids.update(tap_id for tap_id, _ in tenders)
+    return [hashlib.sha256(key).digest()[:_FINGERPRINT_BYTES] for key in nonces | tap_ids]
+
+
+class TakingsIndex:
+    """The hours and products of `tapmesh settlement takings`, with one cache file per register in `directory`.
+
+    A shallow copy keeps its figures when the original is updated.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._registers: dict[int, tuple[DeviceCertificate, _Totals]] = {}
+
+    def update(
+        self, holdings: Holdings, unposted: _Unposted, nights: NightIndex, on_progress: Callable[[int, int], None]
+    ) -> None:
+        """Catch up with a snapshot. `on_progress` gets the number of registers that are done, and of all."""
+        reader, views, updated = _Reader(holdings, unposted, nights), holdings.views, {}
+        registers = [one for one in views.devices.all() if one.roles & SELLING and views.closes.money_logs(one.serial)]
+        for done, register in enumerate(registers):
+            on_progress(done, len(registers))
+            serial = register.serial
+            known = self._registers[serial][1] if serial in self._registers else self._load(serial)
+            logs = [log.log_id for log in money_logs_by_id(views.closes.money_logs(serial), holdings.geneses)]
+            if (totals := reader.update(logs, known)) is not known:
+                self._save(serial, totals)
+            updated[serial] = register, totals
+        self._registers = updated
+
+    def report(self, night: int | None, name_of: ProductNameLookup) -> TakingsReport:
+        """Return the takings of a night, or of the event for None, without shifts. Do not modify the result."""
+        report, lines = TakingsReport(), defaultdict[tuple[int, bytes, int, int | None], SalesTotal](SalesTotal)
+        for serial, (register, totals) in self._registers.items():
+            for (number, start_ms), takings in totals.hours.items():
+                if night in (None, number):
+                    earlier = report.hours.get((serial, start_ms))
+                    report.hours[serial, start_ms] = takings if earlier is None else sum_takings([earlier, takings])
+                    report.devices[serial] = register
+            for key, total in totals.lines.items():
+                if night in (None, key[0]):
+                    lines[key[1:]].add(total.quantity, total.gross_minor, total.net_minor)
+        for (account, catalogue, product, rate), total in lines.items():
+            net_minor = None if total.net_minor is None else -total.net_minor
+            tags = total.quantity, net_minor, rate, catalogue, product
+            posting = Posting(SalesAccount(account), -total.gross_minor, PaymentMethod.WRISTBAND, *tags)
+            report.products.add(posting, 1, name_of)
+        return report
+
+    def _load(self, serial: int) -> _Totals:
+        try:
+            return _Totals.decode((self._directory / str(serial)).read_bytes())
+        except (OSError, zlib.error, cbor2.CBORDecodeError, ValueError, TypeError):
+            return _Totals()
+
+    def _save(self, serial: int, totals: _Totals) -> None:
+        with suppress(OSError):  # Without the file, the register is read again after a restart.
+            self._directory.mkdir(mode=0o700, exist_ok=True)
+            (self._directory / str(serial)).write_bytes(totals.encode())

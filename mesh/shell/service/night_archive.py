@@ -1,0 +1,57 @@
+"""Archive a night from a device's directory."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.shell.archive.archive import CheckedArchive, Progress, write_archive
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.service.night import live_status
+from mesh.shell.service.notice_text import unix_ms
+from mesh.views.night.assemble import night_report
+from mesh.views.night.division import Night
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.nights import find_nights
+from mesh.views.night.report import NightReport
+
+
+@dataclass(frozen=True, slots=True)
+class ArchivedNight:
+    path: Path
+    night: Night
+    checked: CheckedArchive
+    report: NightReport
+    """The report that :func:`mesh.shell.service.night_end.end_night` takes."""
+    is_running: bool
+    """True if the device's program is running."""
+
+
+def archive_night(
+    directory: Path,
+    holdings: Holdings,
+    number: int,
+    place: Callable[[str], Path],
+    format_report: Callable[[NightReport], Iterable[str]],
+    *,
+    allow_incomplete: bool,
+    on_progress: Progress,
+) -> ArchivedNight:
+    """Write a night's archive, or raise `NotArchived`. `place` maps the default file name to the path to create."""
+    identity, live = load_identity(directory), live_status(directory)
+    report = night_report(holdings, unix_ms(), live, number)
+    night = find_nights(holdings.views)[report.night - 1]
+    stem = "corrections" if night.is_corrections else f"night-{night.number}"
+    path = place(f"{stem}{'' if report.is_complete else '-incomplete'}.zip")
+    checked = write_archive(
+        path,
+        identity,
+        holdings,
+        report,
+        format_report,
+        allow_incomplete=allow_incomplete,
+        live=live,
+        on_progress=on_progress,
+    )
+    return ArchivedNight(path, night, checked, report, live is not None)

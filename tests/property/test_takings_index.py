@@ -1,0 +1,82 @@
+"""The incremental takings equal those of `settlement takings`, however the entries arrive."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+
+from gateway.settlement.accounting.sales_journal import stored_shifts
+from gateway.settlement.accounting.takings import compute_takings
+from gateway.settlement.reports.takings_index import TakingsIndex
+from gateway.settlement.reports.takings_report import start_of_hour
+from mesh.core.kinds import Kind
+from mesh.views.night.nights import find_nights
+from mesh.views.night.report import ScopeKind
+from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
+from mesh.views.night.wristbands import TapReader, examine_wristbands
+from tests.property.test_night_money import Evening, split_at_random
+from tests.support.factory import Venue, Wristband
+from tests.support.night.logs import HeldLogs
+from tests.support.register.money_log import RegisterLog, by_tap, cash, line
+
+
+def no_name(catalogue, product):
+    return ""
+
+
+def hold(evening, logs, revocations=()):
+    """Like a node, distrust each log from its first fork."""
+    entries = {(log.log_id, seq, entry) for log in logs for seq, entry in enumerate(log.entries)}
+    forks = [position for position, count in Counter(entry[:2] for entry in entries).items() if count > 1]
+    return HeldLogs(evening.venue, logs, revocations=revocations, contested=dict(sorted(forks, reverse=True)).items())
+
+
+def updated(directory, held, nights=None):
+    """Each call starts from the files, as after a restart."""
+    index, unposted = TakingsIndex(directory), examine_wristbands(held, TapReader(held)).unposted
+    index.update(held, unposted, NightIndex(nights or find_nights(held.views)), lambda done, total: None)
+    return index
+
+
+def assert_current(directory, held, scope=WHOLE_EVENT, nights=None):
+    index = updated(directory, held, nights)
+    found, expected = index.report(scope.night, no_name), compute_takings(stored_shifts(held, scope), start_of_hour)
+    assert (found.hours, found.products) == (expected.hours, expected.products)
+
+
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 16))])
+def test_faulty_logs_that_grow_in_random_steps(tmp_path, seed):
+    evening, rng = Evening(seed), Random(seed)
+    lengths = dict.fromkeys(evening.logs, 1)
+    while any(length < len(log.entries) for log, length in lengths.items()):
+        lengths = {log: min(len(log.entries), length + rng.randint(0, 5)) for log, length in lengths.items()}
+        assert_current(tmp_path, hold(evening, [log.fork(length) for log, length in lengths.items()]))
+    held = hold(evening, [*evening.logs, evening.office], revocations=evening.revocations)
+    assert_current(tmp_path, held)
+    nights = split_at_random(held, rng)
+    for night in nights:
+        assert_current(tmp_path, held, Scope(ScopeKind.NIGHT, night.number, NightIndex(nights).night_of), nights)
+    assert_current(tmp_path, hold(evening, [log.fork(1 + len(log.entries) // 2) for log in evening.logs]))
+
+
+def test_only_new_entries_are_read_unless_they_refer_to_earlier_ones(tmp_path):
+    venue = Venue()
+    bar, band = RegisterLog(venue), Wristband(venue, 1)
+    band.issue(bar.log, 5000)
+
+    def entries_read():
+        held = HeldLogs(venue, [bar.log])
+        updated(tmp_path, held)
+        count = held.entries_read
+        assert_current(tmp_path, held)
+        return count
+
+    first = bar.sell([line(300)], cash(300))
+    assert (entries_read(), entries_read()) == (2, 0)
+    bar.sell([line(450, rate=1900)], by_tap(band.sell(bar.log, 450)))
+    assert entries_read() == 2
+    bar.log.append(Kind.SALE, first.encode())
+    assert entries_read() == 1 + 5
+    for file in tmp_path.iterdir():
+        file.write_bytes(file.read_bytes()[:-9])
+    assert entries_read() == 5
