@@ -75,6 +75,7 @@ def run(
             click.echo(reports.fetched_text(claims.fetch()), err=True)
         with office.holdings() as holdings:
             plan = plan_run(holdings, claims.store.load(), allow_missing_taps=allow_missing_taps)
+        del holdings  # Signing loads the views again.
     if not as_json:
         echo_lines([*reports.plan_lines(plan), ""] if plan.payments else reports.plan_lines(plan))
     run_id = secrets.token_bytes(ID_BYTES) if sign and plan.payments else None

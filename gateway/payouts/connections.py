@@ -16,12 +16,14 @@ from mesh.payouts.runs import PayoutRefused
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.office.payouts import DirectoryOffice
+from mesh.shell.system.garbage_collector import collect_closed_devices
 
 
 def connect_office(venue: Path, network: Mapping[str, Any], ledger: SettlementAddress | None = None) -> DirectoryOffice:
     """`network` has the arguments of `sync_with_devices`. Only an export needs `ledger`."""
 
     def sync() -> None:
+        collect_closed_devices()
         sync_with_devices(venue, **network, quiet=True)
 
     def ledger_heads() -> Heads:

@@ -113,7 +113,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "payouts": (
         "tapmesh payouts import claims.xlsx --venue ./event",
         "tapmesh payouts run --sign --venue ./event",
-        "tapmesh payouts export --ledger https://ledger:7443 --name 'Fest Ltd' --iban DE89370400440532013000",
+        "tapmesh payouts export --venue ./event --ledger https://hq:7443 --name Fest --iban NL91ABNA0417164300",
     ),
     "reader": (
         "tapmesh reader run --dir ./bar-a --zone north --device usb",

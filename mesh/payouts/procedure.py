@@ -58,6 +58,14 @@ class Export:
     """True if the run was already released, so that the bank may have the files."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Draft:
+    run_id: bytes
+    entries: Entries
+    left_out: Sequence[HeldBack]
+    is_release: bool
+
+
 def sign_run(office: Office, plan: Plan, commitments: Commitments, run_id: bytes) -> None:
     """Sign one payout per payment. `run_id` must be 16 fresh random bytes. An interruption leaves a smaller run."""
     if plan.obstacles:
@@ -71,24 +79,31 @@ def sign_run(office: Office, plan: Plan, commitments: Commitments, run_id: bytes
 
 def export_run(office: Office, name: str | None, exporter: Exporter) -> Export:
     """Release a run if necessary, and return its files. Raises `LocalError` unless they are safe to submit."""
-    with _caught_up(office) as holdings:
-        run, currency = _select(holdings, name), event_config(holdings.views).currency
-        left_out: dict[SignedPayout, HeldBack] = {}
-        if run.releases:
-            releases = exporter.draft_missing_parts(holdings.views, run)
-            if not releases:
-                return Export(run, currency, exporter.files(holdings.views, run), (), is_repeat=True)
-        else:
-            _require_pending(run)
-            payable, left_out = exporter.review(holdings, run)
-            releases = exporter.draft_release(holdings.views, run, payable) if payable else []
-    # Cancel first, so that an interrupted release leaves exactly its own payouts to be released.
-    office.append([*_reversals(left_out, ReversalReason.CANCELLED), *_releases(releases)])
+    draft = _draft_export(office, name, exporter)
+    if isinstance(draft, Export):
+        return draft
+    office.append(draft.entries)
     office.sync()
     with _caught_up(office) as holdings:
-        run = _select(holdings, run.id.hex())
-        files = exporter.files(holdings.views, run) if releases else None
-        return Export(run, currency, files, list(left_out.values()), is_repeat=False)
+        run = _select(holdings, draft.run_id.hex())
+        files = exporter.files(holdings.views, run) if draft.is_release else None
+        return Export(run, event_config(holdings.views).currency, files, draft.left_out, is_repeat=False)
+
+
+def _draft_export(office: Office, name: str | None, exporter: Exporter) -> _Draft | Export:
+    """Return what must be signed first, or the export if the run is already released."""
+    with _caught_up(office) as holdings:
+        views, run = holdings.views, _select(holdings, name)
+        if run.releases:
+            if missing := exporter.draft_missing_parts(views, run):
+                return _Draft(run.id, _releases(missing), (), is_release=True)
+            return Export(run, event_config(views).currency, exporter.files(views, run), (), is_repeat=True)
+        _require_pending(run)
+        payable, left_out = exporter.review(holdings, run)
+        releases = exporter.draft_release(views, run, payable) if payable else []
+    # Cancel first, so that an interrupted release leaves exactly its own payouts to be released.
+    entries = [*_reversals(left_out, ReversalReason.CANCELLED), *_releases(releases)]
+    return _Draft(run.id, entries, list(left_out.values()), is_release=bool(releases))
 
 
 def _require_pending(run: Run) -> None:
@@ -184,6 +199,7 @@ def _caught_up(office: Office) -> Iterator[Holdings]:
             if not unsent and not unfetched:
                 yield holdings
                 return
+        del holdings  # A sync loads the views again.
         is_progress = fewest is None or unsent + unfetched < fewest
         stalled, fewest = (0, unsent + unfetched) if is_progress else (stalled + 1, fewest)
         if stalled == _STALLED_SYNCS_MAX:

@@ -22,6 +22,7 @@ from mesh.shell.office.manager import open_manager
 from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.files import write_new_file
+from mesh.shell.system.garbage_collector import collect_closed_devices
 from mesh.views.night.holdings import Holdings
 
 
@@ -34,10 +35,12 @@ class DirectoryOffice:
     ledger_heads: Callable[[], Heads]
 
     def holdings(self) -> AbstractContextManager[Holdings]:
+        collect_closed_devices()
         return open_holdings(self.venue / MANAGER_DIRECTORY)
 
     def append(self, entries: Entries) -> None:
         if entries:
+            collect_closed_devices()
             trio.run(self._append, [EntryDraft(Lane.CONTROL, kind, body) for kind, body in entries])
 
     async def _append(self, drafts: list[EntryDraft]) -> None:

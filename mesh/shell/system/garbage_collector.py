@@ -23,6 +23,12 @@ def freeze_loaded_objects() -> None:
     gc.set_threshold(_GEN0_THRESHOLD)
 
 
+def collect_closed_devices() -> None:
+    """Free the devices that this process has run and closed. They are cyclic garbage, and may have been frozen."""
+    gc.unfreeze()
+    gc.collect()
+
+
 @contextmanager
 def importing_without_collection() -> Iterator[None]:
     """Pause collection while the block imports modules, and exempt them from later ones, including that at exit.

@@ -78,6 +78,7 @@ def desk(tmp_path, new_office, monkeypatch):
         for name in ("fetch_entries", "sync_with_devices"):
             monkeypatch.setattr(cli, name, lambda *arguments, **options: reached)
         monkeypatch.setattr(cli, "connect_office", lambda *_: DirectoryOffice(venue, lambda: None, desk.ledger_heads))
+        monkeypatch.setattr("mesh.shell.office.payouts.collect_closed_devices", lambda: None)  # Slow in pytest.
         yield desk
 
 
