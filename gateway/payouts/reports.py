@@ -11,6 +11,7 @@ from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.entries.bank_payout import PayoutMethod
+from mesh.payouts.payable import Hold
 from mesh.payouts.payee import format_iban
 from mesh.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
 from mesh.payouts.runs import Run, short_id, total_minor
@@ -18,7 +19,6 @@ from mesh.payouts.selection import ClaimStatus, StoredClaim, by_wristband, class
 from mesh.shell.office.claims import Fetched, Imported
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.payable import Hold
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 Document = dict[str, Any]

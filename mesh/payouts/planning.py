@@ -13,6 +13,7 @@ from mesh.entries.bank_payout import PayoutMethod
 from mesh.entries.rules import RULES_BANK_PAYOUTS
 from mesh.payouts.bank_files import SEPA_CURRENCY
 from mesh.payouts.claim import Claim
+from mesh.payouts.payable import HOLD_TEXTS, Hold, Payable, ReadEntry, assess_payable
 from mesh.payouts.runs import PayoutRefused
 from mesh.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
 from mesh.payouts.sepa_text import has_sepa_spelling
@@ -21,7 +22,6 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.night.completeness import awaited_devices, measure_nights
 from mesh.views.night.holdings import Holdings, has_ledger
 from mesh.views.night.nights import find_nights
-from mesh.views.wristbands.payable import HOLD_TEXTS, Hold, Payable, ReadEntry, assess_payable
 
 _NAMES_SHOWN_MAX: Final = 10
 

@@ -16,13 +16,13 @@ from mesh.errors import PeerError
 from mesh.payouts.bank_files import Debtor, Transfer, encode_pain001, encode_transfers_csv
 from mesh.payouts.claim import without_corrected
 from mesh.payouts.commitments import Commitments
+from mesh.payouts.payable import release_holds, released_rivals
 from mesh.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config
 from mesh.payouts.runs import PayoutRefused, Run, short_id
 from mesh.payouts.selection import Decision, StoredClaim, by_wristband
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.payable import release_holds, released_rivals
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 _TERMS_VERSION: Final = 1

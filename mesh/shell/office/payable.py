@@ -1,11 +1,11 @@
-"""Load the entries that :mod:`mesh.views.wristbands.payable` needs from a device's store."""
+"""Load the entries that :mod:`mesh.payouts.payable` needs from a device's store."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from mesh.payouts.payable import ReadEntry, taps_to_read
 from mesh.shell.devices.device import Device
-from mesh.views.wristbands.payable import ReadEntry, taps_to_read
 
 
 async def entry_reader(device: Device, cards: Iterable[bytes]) -> ReadEntry:

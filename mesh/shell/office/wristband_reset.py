@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.payouts.payable import HOLD_TEXTS, assess_payable
 from mesh.views.night.assemble import night_report
 from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.payable import HOLD_TEXTS, assess_payable
 from mesh.views.wristbands.payouts import PayoutState
 
 _NOT_ENDED: Final = "the event has not ended: run 'tapmesh night end-event' when it has"

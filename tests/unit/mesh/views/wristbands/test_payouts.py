@@ -14,7 +14,7 @@ from mesh.entries.bank_payout import (
 )
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS
-from mesh.views.wristbands.payable import Hold, released_rivals
+from mesh.payouts.payable import Hold, released_rivals
 from mesh.views.wristbands.payouts import PayoutState
 from mesh.views.wristbands.statement import account_statement
 from tests.support.factory import LogWriter, Wristband
