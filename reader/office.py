@@ -24,8 +24,8 @@ from mesh.views.wristbands.number import wristband_number
 from reader.card import BlankWristband, ValidWristband, card_id, read_card
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused
-from reader.chips.provisioning import personalise_wristband, read_wristband, reset_wristband
 from reader.tap.venue_views import venue_terms
+from reader.wristbands.provisioning import personalise_wristband, read_wristband, reset_wristband
 
 
 class Verdict(StrEnum):

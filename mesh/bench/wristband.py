@@ -13,8 +13,8 @@ from reader.chips.image import CardImage, blank_image
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import ChipProfile, WristbandContext
-from reader.chips.provisioning import personalise_wristband
 from reader.chips.timing import LAYOUTS, Chip
+from reader.wristbands.provisioning import personalise_wristband
 
 CARD_MAC_KEY: Final = bytes(CARD_MAC_KEY_BYTES)
 

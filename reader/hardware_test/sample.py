@@ -18,9 +18,9 @@ from reader.chips.ntag21x import GET_VERSION, PWD_AUTH, VERSIONS, Ntag21xChip
 from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.ntag424_layout import Native
 from reader.chips.profile import ChipLost, ChipRefused, DetectedChip
-from reader.chips.provisioning import read_wristband, wristband_context
 from reader.hardware_test.event import EVENT, KEYS, MAC_KEY, TERMS
 from reader.hardware_test.report import Exchange
+from reader.wristbands.provisioning import read_wristband, wristband_context
 
 WAIT_S: Final = 120.0
 """How long the test waits for the operator."""

@@ -13,11 +13,11 @@ from typing import Final
 from reader.card import BLANK_SLOT
 from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import KEYED_SERIAL, ChipIdentity, ChipObstacle, ChipProfile
-from reader.chips.provisioning import read_wristband, wristband_context
 from reader.tap.checkout import Checkout
 from reader.tap.events import WristbandRead
 from reader.tap.ports import TapVenue
 from reader.wristbands.chip_obstacles import refusal_for
+from reader.wristbands.provisioning import read_wristband, wristband_context
 from reader.wristbands.terms import VenueTerms
 
 _BLANK: Final = (BLANK_SLOT, BLANK_SLOT)

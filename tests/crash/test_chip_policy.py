@@ -18,13 +18,13 @@ from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.ntag424_layout import FileSettings
 from reader.chips.phone import erased
 from reader.chips.profile import ChipLost
-from reader.chips.provisioning import personalise_wristband
 from reader.chips.timing import Chip
 from reader.payments.handler import Pay
 from reader.tap.commands import BankCardResult, NewOrder
 from reader.tap.events import Balance, CardResultUnknown, Green, Red, TapNotice
 from reader.tap.venue_views import VenueViews
 from reader.wristbands.authorisation import DeclineReason
+from reader.wristbands.provisioning import personalise_wristband
 from tests.crash.bar_lives import EVENT, START_MINOR, Bar, prepare_venue
 from tests.support.hardware import chips
 

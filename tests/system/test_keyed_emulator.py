@@ -6,8 +6,8 @@ import pytest
 
 from reader.chips.image import load_image
 from reader.chips.profile import KEYED_SERIAL, ChipLost
-from reader.chips.provisioning import personalise_wristband
 from reader.chips.radio import open_radio
+from reader.wristbands.provisioning import personalise_wristband
 from tests.support.hardware.chips import KEYS
 from tests.support.processes.commands import WRISTBAND
 from tests.support.processes.programs import Program, free_udp_port

@@ -22,10 +22,10 @@ from reader.chips.link import ChipLink, open_driver
 from reader.chips.ntag424 import key_version
 from reader.chips.ntag424_layout import Native
 from reader.chips.profile import ChipLost, DetectedChip, NoReaderDevice
-from reader.chips.provisioning import personalise_wristband, read_wristband
 from reader.chips.timing import LAYOUTS, Chip
 from reader.hardware_test import procedure, sample
 from reader.hardware_test.event import EVENT, KEYS, MAC_KEY, TERMS
+from reader.wristbands.provisioning import personalise_wristband, read_wristband
 
 OTHER_TERMS = replace(TERMS, event=b"real", card_mac_key=b"m" * 16)
 

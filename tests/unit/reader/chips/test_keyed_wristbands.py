@@ -15,8 +15,8 @@ from reader.chips.ntag424 import Ntag424Chip, chip_key
 from reader.chips.ntag424_layout import Native, data_header
 from reader.chips.ntag424_link import Ntag424Link
 from reader.chips.profile import ChipLost, ChipObstacle, ChipRefused
-from reader.chips.provisioning import personalise_wristband, reset_wristband
 from reader.chips.timing import Chip, is_atomic_write, tap_commands, whole_tap
+from reader.wristbands.provisioning import personalise_wristband, reset_wristband
 from tests.support.hardware.chips import CARD, KEYS, Band
 
 BLANK = blank_image(b"serial 1", Chip.NTAG424)
