@@ -17,7 +17,6 @@ from mesh.commands.inspection import print_json
 from mesh.commands.options import decimal_comma_option, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.publish import fetch_entries, network_options, office_command, publishing_advice, sync_with_devices
-from mesh.commands.table import format_section, join_sections
 from mesh.core.text import format_count
 from mesh.entries.bank_payout import ID_BYTES
 from mesh.payouts.bank_files import make_debtor
@@ -30,7 +29,6 @@ from mesh.shell.office.claims import open_claims
 from mesh.shell.office.payouts import prepare_directory, write_bank_files
 from mesh.shell.service.night import open_holdings
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.payouts import PayoutState
 
 
 @click.group()
@@ -148,7 +146,7 @@ def export(  # noqa: PLR0913 - one parameter per option
     if as_json:
         print_json(_export_document(result, paths))
     else:
-        _print_export(result, paths)
+        echo_lines(reports.export_lines(result, paths))
 
 
 def _export_document(result: Export, paths: list[Path]) -> reports.Document:
@@ -158,24 +156,6 @@ def _export_document(result: Export, paths: list[Path]) -> reports.Document:
         "is_repeat": result.is_repeat,
         "left_out": list(map(reports.held_fields, result.left_out)),
     }
-
-
-def _print_export(result: Export, paths: list[Path]) -> None:
-    run, files, totals = result.run, result.files, list[str]()
-    if files is not None:
-        amounts = [(payout.body.method, payout.body.amount_minor) for payout in files.payouts]
-        title = f"Run {run.name}, for execution on {files.execution_date}"
-        totals = format_section(title, reports.totals_lines(amounts, result.currency))
-    lines = [f"Wrote {path}" for path in paths] or ["There are no transfers, so there is no file for the bank."]
-    if paths and result.is_repeat:
-        lines.append("WARNING: this run was exported before. Submit these files only if your bank does not have them.")
-    elif paths:
-        lines.append("Submit each file to your bank once, and keep it as an accounting record.")
-    if pending := run.in_state(PayoutState.PENDING):
-        lines.append(f"Not in the files: {len(pending):,}. To pay them in a new run, first cancel run {run.name}.")
-    echo_lines(
-        join_sections(totals, reports.held_lines("Left out and cancelled", result.left_out, result.currency), lines)
-    )
 
 
 @payouts.command("list")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
+from pathlib import Path
 from typing import Any, Final
 
 from mesh.commands.table import format_section, format_table, join_sections
@@ -14,6 +15,7 @@ from mesh.entries.bank_payout import PayoutMethod
 from mesh.payouts.payable import Hold
 from mesh.payouts.payee import format_iban
 from mesh.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
+from mesh.payouts.procedure import Export
 from mesh.payouts.runs import Run, short_id, total_minor
 from mesh.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
 from mesh.shell.office.claims import Fetched, Imported
@@ -122,6 +124,22 @@ def plan_document(plan: Plan, run_id: bytes | None) -> Document:
         "nothing_due": plan.nothing_due,
         "obstacles": list(plan.obstacles),
     }
+
+
+def export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
+    run, files, totals = result.run, result.files, list[str]()
+    if files is not None:
+        amounts = [(payout.body.method, payout.body.amount_minor) for payout in files.payouts]
+        title = f"Run {run.name}, for execution on {files.execution_date}"
+        totals = format_section(title, totals_lines(amounts, result.currency))
+    lines = [f"Wrote {path}" for path in paths] or ["There are no transfers, so there is no file for the bank."]
+    if paths and result.is_repeat:
+        lines.append("WARNING: this run was exported before. Submit these files only if your bank does not have them.")
+    elif paths:
+        lines.append("Submit each file to your bank once, and keep it as an accounting record.")
+    if pending := run.in_state(PayoutState.PENDING):
+        lines.append(f"Not in the files: {len(pending):,}. To pay them in a new run, first cancel run {run.name}.")
+    return join_sections(totals, held_lines("Left out and cancelled", result.left_out, result.currency), lines)
 
 
 def run_fields(run: Run) -> Document:

@@ -89,8 +89,10 @@ def _is_cash_or_card(fields: Fields) -> bool:
 class BarNightReader:
     """Reads the registers of a device, a ledger or an archive. `day_of` formats Unix milliseconds as a local date."""
 
-    def __init__(self, holdings: Holdings, day_of: Callable[[int], str]) -> None:
-        self.holdings, self._day_of = holdings, day_of
+    def __init__(
+        self, holdings: Holdings, day_of: Callable[[int], str], on_progress: Callable[[int, int], None] | None = None
+    ) -> None:
+        self.holdings, self._day_of, self._on_progress = holdings, day_of, on_progress
         self.nights = find_nights(holdings.views)
         self.registers = [device for device in holdings.views.devices.all() if device.roles & SELLING]
         self.labels = register_labels(self.registers)
@@ -106,6 +108,8 @@ class BarNightReader:
 
     def read(self, register: DeviceCertificate) -> Iterator[BarNight]:
         """Yield a register's part of each night that lists it, oldest first."""
+        if self._on_progress is not None:
+            self._on_progress(self.registers.index(register), len(self.registers))
         nonces: set[bytes] = set()
         for night in self.nights:
             if (progress := self._progress.get((register.serial, night.number))) is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import filecmp
 import re
 import shlex
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import date
@@ -84,9 +84,15 @@ class TraderOffice:
             await self.manager.with_pen(lambda writer: writer.append_all(drafts))
             self.has_signed = True
 
-    async def issue(self, traders: Sequence[Trader], night: NightChoice | None, today: date) -> list[Issue]:
+    async def issue(
+        self,
+        traders: Sequence[Trader],
+        night: NightChoice | None,
+        today: date,
+        on_progress: Callable[[int, int], None] | None = None,
+    ) -> list[Issue]:
         """Record a statement for each of these traders, or by default for all, whose contents have changed."""
-        reader = BarNightReader(self.sales, local_day)
+        reader = BarNightReader(self.sales, local_day, on_progress)
         number = WHOLE_EVENT if night is None else select_night(reader.nights, night).number
         accounts = Accounts(reader, self.book, {trader.name for trader in traders or self.book.traders()})
         _require_assigned(accounts)

@@ -231,6 +231,37 @@ def payouts(claims: int, readers: int, keep: Path | None, *, as_json: bool) -> N
         click.echo(f"payouts {name}: {usage['cpu_s']:.1f} CPU s, {usage['wall_s']:.1f} s, {usage['peak_mb']} MB")
 
 
+@bench.command()
+@click.option(
+    "--sales", default=REFERENCE_SALES, show_default=True, type=click.IntRange(2000), help="Size of the festival."
+)
+@click.option(
+    "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
+)
+@click.option(
+    "--keep",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Keep the generated festival in this directory, or reuse that of 'bench festival --keep'.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def office(sales: int, readers: int, keep: Path | None, *, as_json: bool) -> None:
+    """Time the pages of 'tapmesh office' at a festival: at rest, while sales arrive, and after a restart.
+
+    Runs the real office and a reader on loopback. Linux only.
+    """
+    from mesh.bench.festival.office import measure_office  # noqa: PLC0415 - like `festival`
+
+    with exit_on_error():
+        result = measure_office(FestivalSize(sales, readers), keep, _report_progress)
+    if as_json:
+        click.echo(json.dumps(result))
+        return
+    for name, phase in result["phases"].items():
+        click.echo(f"{name}: ready after {phase['ready_s']:.1f} s, {phase['cpu_s']:.1f} CPU s, {phase['peak_mb']} MB")
+        for page, slowest_ms in phase["slowest_ms"].items():
+            click.echo(f"  {slowest_ms:5} ms  {page}")
+
+
 def _report_progress(text: str) -> None:
     click.echo(text, err=True)
 

@@ -69,7 +69,7 @@ def search_lines(document: Fields) -> Iterator[str]:
             (
                 *(top_up["wristband"], _time(top_up["time_ms"], "%Y-%m-%d %H:%M:%S"), top_up["till"]),
                 *(money(top_up["amount_minor"]), money(top_up["balance_minor"])),
-                _top_up_note(top_up, money),
+                top_up_note(top_up, money),
             )
             for top_up in top_ups
         ]
@@ -85,7 +85,7 @@ def search_lines(document: Fields) -> Iterator[str]:
         yield "Ask the guest what they bought, and compare: tapmesh cases find WRISTBAND"
 
 
-def _top_up_note(top_up: Fields, money: _Money) -> str:
+def top_up_note(top_up: Fields, money: _Money) -> str:
     if not top_up["is_valid"]:
         return "not valid"
     if (corrected_minor := top_up["corrected_minor"]) is None:
@@ -131,7 +131,7 @@ def _history_row(tap: Fields, money: _Money) -> tuple[str, ...]:
         return tap["name"], "", "", "missing tap", "", "", disputed
     notes = (tap["moved_to"] and f"to {tap['moved_to']}", "" if tap["is_valid"] else "not valid", disputed)
     return (
-        *(tap["name"], _time(tap["time_ms"], "%Y-%m-%d %H:%M:%S"), tap["device"], _operation(tap)),
+        *(tap["name"], _time(tap["time_ms"], "%Y-%m-%d %H:%M:%S"), tap["device"], describe_operation(tap)),
         money(tap["amount_minor"]),
         "" if tap["balance_minor"] is None else money(tap["balance_minor"]),
         ", ".join(filter(None, notes)),
@@ -309,7 +309,7 @@ def _first_tap(branch: Fields) -> str:
 def _amount(tap: Fields, money: _Money) -> str:
     if tap["operation"] == "none":
         return "no further signed tap"
-    amount = f"{_operation(tap)} {money(tap['amount_minor'])}"
+    amount = f"{describe_operation(tap)} {money(tap['amount_minor'])}"
     if tap.get("moved_to"):
         return f"{amount} to {tap['moved_to']}"
     return amount if tap.get("is_valid", True) else f"{amount} (not valid)"
@@ -319,5 +319,5 @@ def _time(time_ms: int | None, pattern: str) -> str:
     return "unknown time" if time_ms is None else format_time(time_ms, pattern, zone=None)
 
 
-def _operation(tap: Fields) -> str:
+def describe_operation(tap: Fields) -> str:
     return operation_label(Operation[tap["operation"].upper()], is_void=tap.get("is_top_up_void", False))

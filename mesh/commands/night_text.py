@@ -26,7 +26,7 @@ from mesh.views.reports.labels import LOSS_LABELS
 
 _ROUTINE_LINES_MAX: Final = 20
 _MARKS: Final = {Severity.BLOCKING: "!!", Severity.WARNING: " !"}
-_PLACE_LABELS: Final = {
+PLACE_LABELS: Final = {
     "on wristbands": "owed to guests (on wristbands)",
     "at bars only": "sales not settled: at bars",
     "on phones": "sales not settled: on courier phones",
@@ -35,13 +35,13 @@ _PLACE_LABELS: Final = {
     "bank payouts": "paid to bank accounts",
     "donations": "donated",
 }
-_STATE_LABELS: Final = {BY_COURIER: "awaiting a courier"} | {state: state.replace("_", " ") for state in DeviceState}
+STATE_LABELS: Final = {BY_COURIER: "awaiting a courier"} | {state: state.replace("_", " ") for state in DeviceState}
 
 
 def night_lines(report: NightReport) -> Iterator[str]:
     """Yield the verdict and the problems, followed by the details."""
     wording = Wording(Currency(report.currency, report.exponent), report.unix_ms)
-    states = Counter(_STATE_LABELS[bar.shown_state] for bar in report.devices)
+    states = Counter(STATE_LABELS[bar.shown_state] for bar in report.devices)
     sections = {
         "Problems, worst first": _problem_lines(report),
         **(_event_money(report, wording) if report.scope is ScopeKind.EVENT else _night_money(report, wording)),
@@ -119,7 +119,7 @@ def _night_money(report: NightReport, wording: Wording) -> dict[str, Iterable[st
 
 
 def _label_places(amounts: Mapping[str, int]) -> dict[str, int]:
-    return {_PLACE_LABELS[place]: amount for place, amount in amounts.items()}
+    return {PLACE_LABELS[place]: amount for place, amount in amounts.items()}
 
 
 def _amount_lines(amounts: Mapping[str, int], wording: Wording) -> list[str]:
@@ -154,7 +154,7 @@ def _bar_cells(bar: SellingDevice, wording: Wording) -> tuple[str, ...]:
     elif bar.state in {DeviceState.ACTIVE, DeviceState.SILENT}:
         state = _presence_text(bar.presence, wording)
     else:
-        state = _STATE_LABELS[bar.state].capitalize()
+        state = STATE_LABELS[bar.state].capitalize()
     later = ", with later sales" if bar.has_later_sales else ""
     return bar.label or bar.name, state + later, bar.action or "None"
 

@@ -3,9 +3,9 @@
 from typing import Final
 
 from gateway.office.handlers import Routes
-from gateway.office.pages import overview
+from gateway.office.pages import cases, closing, exports, overview, payouts, sales, traders
 
-MODULES: Final = (overview,)
+MODULES: Final = (overview, sales, cases, closing, payouts, traders, exports)
 ROUTES: Final = Routes()
 for _module in MODULES:
     ROUTES.include(_module.routes)

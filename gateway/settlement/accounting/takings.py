@@ -53,6 +53,11 @@ class Takings:
     def owed_minor(self) -> int:
         return amount_owed(self.sold_minor, self.refunded_minor, self.by_method[PaymentMethod.VOUCHER])
 
+    @property
+    def turnover_minor(self) -> int:
+        """Sales less refunds, by all payment methods."""
+        return self.sold_minor - self.refunded_minor + self.by_method.total()
+
     def add(self, posting: Posting, times: int) -> None:
         debit_minor = posting.amount_minor * times
         match posting.account:

@@ -119,11 +119,11 @@ class FestivalDirectory:
         shutil.copy(self.tail, copy.tail)
         shutil.copy(self._manifest, copy._manifest)
         for name in devices:
-            shutil.copytree(self.device(name), copy.device(name))
+            shutil.copytree(self.device(name), copy.device(name), ignore=shutil.ignore_patterns("*.sock"))
         return copy
 
     def copy_keys_to(self, copy: FestivalDirectory, *devices: DeviceName) -> None:
         """Add the authority, and these devices without their stores, to a copy."""
         shutil.copytree(self.office / AUTHORITY_DIRECTORY, copy.office / AUTHORITY_DIRECTORY)
         for name in devices:
-            shutil.copytree(self.device(name), copy.device(name), ignore=shutil.ignore_patterns("*.db*"))
+            shutil.copytree(self.device(name), copy.device(name), ignore=shutil.ignore_patterns("*.db*", "*.sock"))

@@ -98,7 +98,7 @@ async def measure_live(directory: FestivalDirectory, size: FestivalSize) -> Figu
     scale = min(1, max(0.02, size.sales / REFERENCE_SALES))
     phases = [phase._replace(seconds=scale * phase.seconds) for phase in _PHASES.values()]
     figures: Figures = {"too_busy": False}
-    async with _run_reader(directory, size, phases) as live:
+    async with run_reader(directory, size, phases) as live:
         for name, phase, arrivals in zip(_PHASES, phases, live.traffic.phases, strict=True):
             live.neighbours.relay_delays_s.clear()
             before = _Counters.read(live.reader)
@@ -143,7 +143,7 @@ async def measure_live_taps(directory: FestivalDirectory, size: FestivalSize, sa
     taps = min(_TAPS, max(5, _TAPS * size.sales // REFERENCE_SALES))
     phase, bar = Phase(sales_per_s, taps * _SECONDS_PER_TAP_MAX), directory.device(DeviceName.BAR)
     earlier_logs, sold = _own_log_ids(bar), 0
-    async with _run_reader(directory, size, [phase]) as live, trio.open_nursery() as nursery:
+    async with run_reader(directory, size, [phase]) as live, trio.open_nursery() as nursery:
         before = _Counters.read(live.reader)
         nursery.start_soon(live.receive, live.traffic.phases[0])
         while sold < taps and trio.current_time() < before.at_s + phase.seconds:
@@ -178,7 +178,7 @@ def _read_own_latency(device: Path, log_ids: Iterable[bytes]) -> Distribution:
 
 
 @asynccontextmanager
-async def _run_reader(
+async def run_reader(
     directory: FestivalDirectory, size: FestivalSize, phases: Sequence[Phase]
 ) -> AsyncIterator[_LiveReader]:
     """Start the bar among its neighbours. Afterwards, fail unless it has stored and verified all their entries."""

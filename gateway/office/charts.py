@@ -1,0 +1,70 @@
+"""The geometry of the chart of sales by hour. Templates draw it as SVG."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Final
+
+from gateway.settlement.reports.takings_report import format_local_hour
+
+_HOUR_MS: Final = 3_600_000
+_GAP_COLUMNS_MAX: Final = 3
+"""Longer breaks are shortened, so that the days between nights or a wrong clock do not squeeze the columns."""
+_COLUMNS_MIN: Final = 12
+_HOUR_LABELS_MAX: Final = 36
+_DAY_LABELS_MAX: Final = 12
+_GRID_LINES_MAX: Final = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """Positions and lengths are percentages of the plot, from its top left corner."""
+
+    x: float
+    y: float
+    height: float
+    title: str
+    amount_minor: int
+    hour_label: str
+    day_label: str
+
+
+@dataclass(frozen=True, slots=True)
+class ColumnChart:
+    columns: Sequence[Column]
+    column_width: float
+    grid: Sequence[tuple[float, int]]
+    """The position and amount of each horizontal line."""
+
+
+def chart_by_hour(amounts: Sequence[tuple[int, int]]) -> ColumnChart:
+    """Lay out (start of the hour in Unix milliseconds, amount) pairs, which must be in order and not empty."""
+    slots = [0]
+    for (earlier_ms, _), (start_ms, _) in pairwise(amounts):
+        slots.append(slots[-1] + max(1, min(_GAP_COLUMNS_MAX + 1, (start_ms - earlier_ms) // _HOUR_MS)))
+    count, ticks = max(_COLUMNS_MIN, slots[-1] + 1), _ticks([amount for _, amount in amounts])
+
+    def y_of(amount_minor: int) -> float:
+        return round(100 * (ticks[-1] - amount_minor) / (ticks[-1] - ticks[0]), 2)
+
+    columns, labelled_day, next_day_slot = [], "", 0.0
+    for slot, (start_ms, amount_minor) in zip(slots, amounts, strict=True):
+        title = format_local_hour(start_ms)
+        day, _, hour = title.partition(" ")
+        if has_day_label := day != labelled_day and slot >= next_day_slot:
+            labelled_day, next_day_slot = day, slot + count / _DAY_LABELS_MAX
+        top, bottom = sorted((y_of(0), y_of(amount_minor)))
+        labels = "" if slot % math.ceil(count / _HOUR_LABELS_MAX) else hour[:2], day if has_day_label else ""
+        columns.append(Column(round(100 * slot / count, 2), top, round(bottom - top, 2), title, amount_minor, *labels))
+    return ColumnChart(columns, round(100 / count, 2), [(y_of(tick), tick) for tick in ticks])
+
+
+def _ticks(amounts: Sequence[int]) -> range:
+    """Return round amounts that span zero and all of `amounts`."""
+    low, high = min(0, *amounts), max(1, *amounts)
+    steps = (digit * 10**power for power in range(len(str(high - low)) + 1) for digit in (1, 2, 5))
+    step = next(step for step in steps if step * _GRID_LINES_MAX >= high - low)
+    return range(low // step * step, high + step, step)

@@ -1,0 +1,119 @@
+"""Find wristbands, and inspect and resolve double spends. The templates show the documents of `tapmesh cases`."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import urlencode
+
+import trio
+
+from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.replica import REPLICA
+from mesh.commands.cases_find import search_top_ups
+from mesh.commands.cases_json import Fields, cases_document, history_document, tap_fields
+from mesh.commands.cases_text import decision_lines, describe_operation, top_up_note
+from mesh.core.kinds import Role
+from mesh.entries.case_decision import CaseAction
+from mesh.errors import LocalError
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.office.cases import plan_decision, record_decision
+from mesh.shell.service.cases import stored_cases
+from mesh.shell.service.night import open_holdings
+from mesh.views.night.holdings import Holdings
+from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
+from mesh.views.wristbands.cases import (
+    CaseSource,
+    DoubleSpendCase,
+    cases_of,
+    match_cases,
+    prove_case,
+    select_case,
+    select_wristband,
+)
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.other_hands import list_taps
+
+_SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
+_WORDING: Final = {"operation": describe_operation, "top_up_note": top_up_note}
+
+routes = Routes()
+
+
+@routes.page("/wristbands")
+def wristbands(visit: Visit) -> Page:
+    query = {name: visit.query.get(name, "").strip() for name in _SEARCH_FIELDS}
+    found, problem = {"history": None, "top_ups": None, "has_more": False}, ""
+    with visit.read(REPLICA) as replica:
+        holdings = replica.holdings
+        tills = sorted({device.name for device in holdings.views.devices.all() if Role.TILL in device.roles})
+        try:
+            found |= _search(stored_cases(visit.venue / MANAGER_DIRECTORY, holdings), holdings, **query)
+        except LocalError as error:
+            problem = str(error)
+    context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES, "problem": problem}
+    return Page("wristbands.html", **context, **found, **_WORDING)
+
+
+def _search(source: CaseSource, holdings: Holdings, *, number: str, till: str, amount: str, at: str) -> Fields:
+    if number:
+        return {"history": history_document(source, select_wristband(source, number))}
+    if not (till or amount or at):
+        return {}
+    query = TopUpQuery(till or None, at=parse_moment(at, "the time") if at else None)
+    return search_top_ups(holdings, query, amount or None, MATCHES_SHOWN)
+
+
+@routes.page("/cases")
+def cases(visit: Visit) -> Page:
+    with visit.read(REPLICA) as replica:
+        return Page("cases.html", cases=replica.report.cases, totals=replica.report.totals)
+
+
+@routes.page("/cases/show")
+def show_case(visit: Visit) -> Page:
+    with visit.read(REPLICA) as replica:
+        source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
+        document = cases_document(source, _cases_named(source, visit.query.get("case", "")))
+    return Page("case.html", cases=document["cases"], **_WORDING)
+
+
+@routes.page("/cases/proof")
+def download_proof(visit: Visit) -> Download:
+    name = visit.query.get("case", "")
+    with visit.read(REPLICA) as replica:
+        source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
+        case = select_case(name, _cases_named(source, name))
+        return Download(f"case-{case.id}.cbor", "application/cbor", prove_case(case, source.root).data)
+
+
+def _cases_named(source: CaseSource, name: str) -> list[DoubleSpendCase]:
+    return match_cases(name, cases_of(source, select_wristband(source, name)))
+
+
+@routes.action("/cases/resolve", "Resolving the case")
+def resolve(form: Submission) -> Done:
+    name, action = form.text("case"), CaseAction.__members__.get(form.text("decision").upper())
+    keep, first, last = (form.text(field) or None for field in ("keep", "first", "last"))
+    if action is None:
+        raise LocalError("choose a decision. Nothing was changed")
+    if action is CaseAction.WRITE_OFF:
+        keep = first = last = None
+    elif keep is None and first is None:
+        raise LocalError("choose which taps are the guest's. Nothing was changed")
+    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
+        source = stored_cases(form.venue / MANAGER_DIRECTORY, holdings)
+        planned = plan_decision(source, holdings.views, name, action, keep, first, last)
+        taps = (tap for tap in list_taps(source, planned.before.card) if tap.transaction.is_posted)
+        disputed = [tap for tap in taps if tap.transaction.written in planned.draft.decision.disputed]
+    number = wristband_number(planned.before.card)
+    form.confirm(
+        "resolve_preview.html",
+        button="Resolve",
+        number=number,
+        planned=planned,
+        disputed=[tap_fields(tap, planned.after.account) for tap in disputed if action is not CaseAction.WRITE_OFF],
+        **_WORDING,
+    )
+    recorded = trio.run(record_decision, form.venue, name, action, keep, first, last)
+    page = f"/wristbands?{urlencode({'number': name})}" if first else f"/cases/show?{urlencode({'case': name})}"
+    return Done(*decision_lines(recorded, is_informed=True), to=page)

@@ -1,0 +1,136 @@
+"""Close nights and end the event: what is missing, write-offs, and archives."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import Final, TypeVar
+
+import trio
+
+from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.office.pages.exports import download_address, export_directory, list_exports
+from gateway.office.replica import REPLICA
+from mesh.commands.night_text import PLACE_LABELS, STATE_LABELS, night_lines
+from mesh.entries.night_mark import SignOffType
+from mesh.errors import LocalError
+from mesh.limits import NIGHTS_MAX
+from mesh.shell.archive.archive import missing_lines
+from mesh.shell.devices.device import Device
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.office.manager import open_manager
+from mesh.shell.office.sign_off import check_reason, end_event, resume_event, sign_off
+from mesh.shell.service.night import open_holdings
+from mesh.shell.service.night_archive import archive_night
+from mesh.shell.service.night_end import end_night
+from mesh.shell.service.notice_text import unix_ms
+from mesh.views.night.assemble import night_report
+from mesh.views.night.nights import find_nights
+
+_Result = TypeVar("_Result")
+_ARCHIVES: Final = "archives"
+_DECISIONS: Final = {
+    "unused": (SignOffType.WRITTEN_OFF, "written off for night {}"),
+    "closed": (SignOffType.CLOSED, "closed for night {}"),
+    "lost": (SignOffType.LOST, "written off permanently"),
+}
+
+routes = Routes()
+
+
+def parse_night(text: str) -> int:
+    if not (text.isdecimal() and len(text) < 10 and 1 <= int(text) <= NIGHTS_MAX):
+        raise LocalError(f"{text!r} is not a night: give a number from 1 to {NIGHTS_MAX:,}")
+    return int(text)
+
+
+@routes.page("/closing")
+def closing(visit: Visit) -> Page:
+    with visit.read(REPLICA) as replica:
+        views, report = replica.holdings.views, replica.report
+        if (chosen := visit.query.get("night")) and parse_night(chosen) != report.night:
+            report = night_report(replica.holdings, report.unix_ms, night=int(chosen))
+        return Page(
+            "closing.html",
+            report=report,
+            archived={night.number for night in find_nights(views) if night.is_ended},
+            last_night=views.closes.last_night(),
+            archives=list_exports(visit.venue, _ARCHIVES),
+            state_labels=STATE_LABELS,
+            place_labels=PLACE_LABELS,
+        )
+
+
+@routes.action("/closing/sign-off", "Recording the decision")
+def decide(form: Submission) -> Done:
+    night, reason, serials = parse_night(form.text("night")), form.text("reason"), form.all("device")
+    check_reason(reason)
+    if form.text("decision") not in _DECISIONS:
+        raise LocalError("choose a decision. Nothing was changed")
+    sign_off_type, outcome = _DECISIONS[form.text("decision")]
+    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
+        devices = [device for device in holdings.views.devices.all() if str(device.serial) in serials]
+        bars = [bar for bar in night_report(holdings, unix_ms(), night=night).devices if bar.serial in serials]
+    if not bars:
+        raise LocalError("select at least one bar. Nothing was changed")
+    outcome = outcome.format(night)
+    form.confirm("sign_off_preview.html", bars=bars, outcome=outcome, decision=form.text("decision"), reason=reason)
+    results = _as_manager(form.venue, lambda manager: sign_off(manager, devices, sign_off_type, night, reason))
+    return Done(f"{outcome.capitalize()}: {', '.join(result.device.name for result in results)}.")
+
+
+@routes.action("/closing/archive", "Archiving the night")
+def archive(form: Submission) -> Done:
+    number, directory = parse_night(form.text("night")), form.venue / MANAGER_DIRECTORY
+    with open_holdings(directory) as holdings:
+        report = night_report(holdings, unix_ms(), night=number)
+        awaited = [bar.label or bar.name for bar in report.devices if not bar.is_complete]
+        facts = {"is_complete": report.is_complete, "night": report.nights[number - 1], "awaited": awaited}
+        form.confirm("archive_preview.html", button="Archive" if report.is_complete else "Archive anyway", **facts)
+        archived = archive_night(
+            directory,
+            holdings,
+            number,
+            partial(_unused_path, export_directory(form.venue, _ARCHIVES)),
+            night_lines,
+            allow_incomplete=not report.is_complete,
+            on_progress=form.progress,
+        )
+        end_night(directory, holdings, archived.report)
+    return Done(
+        f"Wrote {archived.path}, with {archived.checked.entries:,} entries. Keep a copy on another disk.",
+        *(f"Missing: {line}" for line in missing_lines(archived.checked.report)),
+        *(f"Warning: a log of {name} has a fork or an invalid signature." for name in archived.checked.untrusted),
+        links={f"Download {archived.path.name}": download_address(archived.path)},
+    )
+
+
+def _unused_path(directory: Path, name: str) -> Path:
+    path = directory / name
+    candidates = (path.with_stem(f"{path.stem}-version-{version}") if version > 1 else path for version in count(1))
+    return next(candidate for candidate in candidates if not candidate.exists())
+
+
+@routes.action("/closing/end", "Ending the event")
+def end(form: Submission) -> Done:
+    night = parse_night(form.text("night"))
+    form.confirm("end_preview.html", button="End the event", night=night)
+    _as_manager(form.venue, partial(end_event, night=night))
+    return Done(f"The event ends with night {night}. Later sales and payouts appear as corrections.", to="/closing")
+
+
+@routes.action("/closing/resume", "Resuming the event")
+def resume(form: Submission) -> Done:
+    form.confirm("end_preview.html", button="Resume the event", night=None)
+    _as_manager(form.venue, resume_event)
+    return Done("The event has resumed. Any corrections are ordinary nights again.", to="/closing")
+
+
+def _as_manager(venue: Path, decide: Callable[[Device], Awaitable[_Result]]) -> _Result:
+    async def run() -> _Result:
+        async with open_manager(venue) as manager:
+            return await decide(manager)
+
+    return trio.run(run)

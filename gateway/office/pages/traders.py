@@ -1,0 +1,139 @@
+"""Traders: their bars and commissions, payments, and statements."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final, TypeVar
+
+import trio
+
+from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.pages.closing import parse_night
+from gateway.office.pages.exports import export_directory, list_exports
+from gateway.office.pages.payouts import parse_day, today
+from gateway.office.replica import REPLICA
+from gateway.traders import actions, drafts, text
+from gateway.traders.bar_nights import BarNightReader
+from gateway.traders.book import TraderBook, payment_id
+from gateway.traders.figures import amount_due
+from gateway.traders.office import Presentation, TraderOffice, local_day, open_trader_office
+from mesh.core.kinds import SELLING
+from mesh.errors import LocalError
+from mesh.payouts.planning import event_config
+from mesh.shell.identity.keys import ROOT_FILE
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.service.night import open_holdings
+from mesh.translations import LANGUAGES, load_catalogue
+from mesh.views.reports.labels import register_labels
+
+_Result = TypeVar("_Result")
+_STATEMENTS: Final = "statements"
+
+routes = Routes()
+
+
+def _at_office(form: Submission, work: Callable[[TraderOffice], Awaitable[_Result]]) -> _Result:
+    async def run() -> _Result:
+        async with open_trader_office(form.venue) as office:
+            return await work(office)
+
+    return trio.run(run)
+
+
+@routes.page("/traders")
+def traders(visit: Visit) -> Page:
+    with visit.read(REPLICA) as replica:
+        book, nights = TraderBook.read(replica.holdings), replica.report.nights
+        registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
+    labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)
+    for serial, label in labels.items():
+        for period, holder in book.periods(serial, drafts.ALL_NIGHTS):
+            bars[holder].append(label if period == drafts.ALL_NIGHTS else f"{label} ({text.nights_text(period)})")
+    files = defaultdict[str, list[tuple[Path, str]]](list)
+    for path, address in list_exports(visit.venue, f"{_STATEMENTS}-*").items():
+        files[path.stem.removeprefix("statement-").partition("-")[0]].append((path, address))
+    choices = {device.fingerprint: labels[device.serial] for device in registers}
+    helpers = {"commission_text": text.commission_text, "payment_id": payment_id, "amount_due": amount_due}
+    return Page("traders.html", book=book, bars=bars, registers=choices, nights=nights, files=files, **helpers)
+
+
+@routes.page("/traders/certificate")
+def download_certificate(visit: Visit) -> Download:
+    return Download("venue.pem", "application/x-pem-file", visit.venue / MANAGER_DIRECTORY / ROOT_FILE)
+
+
+@routes.action("/traders/due", "Computing the amounts due")
+def amounts_due(form: Submission) -> Page:
+    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
+        reader = BarNightReader(holdings, local_day, form.progress)
+        overview = text.Overview(reader, TraderBook.read(holdings), event_config(holdings.views))
+        return Page("traders_due.html", overview=overview.fields())
+
+
+@routes.action("/traders/assign", "Assigning the bars")
+def assign(form: Submission) -> Done:
+    bars, nights = form.all("bar"), None
+    if first := form.text("night"):
+        nights = drafts.ALL_NIGHTS[parse_night(first) - 1 :][: 1 if form.flag("one_night") else None]
+    if form.flag("unassign"):
+        if not bars:
+            raise LocalError("select at least one bar. Nothing was changed")
+        return Done(_at_office(form, lambda office: actions.unassign(office, bars, nights)))
+    rate, vat_rate = (drafts.parse_rate(form.text(name)) if form.text(name) else None for name in ("rate", "vat_rate"))
+    name, is_on_net = form.text("trader"), {"net": True, "gross": False}.get(form.text("base"))
+    lines = _at_office(
+        form,
+        lambda office: actions.assign(office, name, bars, nights, rate=rate, vat_rate=vat_rate, is_on_net=is_on_net),
+    )
+    return Done(*lines)
+
+
+@routes.action("/traders/pay", "Recording the payment")
+def pay(form: Submission) -> Done:
+    drafts.check_payment_day(day := parse_day(form.text("day")), today())
+
+    async def work(office: TraderOffice) -> Done:
+        flags = {"received": form.flag("received"), "again": form.flag("again")}
+        payment, is_new = await actions.pay(office, form.text("trader"), form.text("amount"), day, today(), **flags)
+        described = text.payment_text(payment, office.config.currency)
+        return Done(f"Recorded {described}." if is_new else f"Already recorded: {described}. Nothing was changed.")
+
+    return _at_office(form, work)
+
+
+@routes.action("/traders/cancel-payment", "Cancelling the payment")
+def cancel_payment(form: Submission) -> Done:
+    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
+        payment, _ = drafts.draft_cancellation(TraderBook.read(holdings), form.text("payment"))
+        lines = [f"The {text.payment_text(payment, event_config(holdings.views).currency)} will no longer count."]
+    form.confirm("text_preview.html", button="Cancel the payment", title="Cancel this payment?", lines=lines)
+    return Done(_at_office(form, lambda office: actions.cancel_payment(office, form.text("payment"))))
+
+
+@routes.action("/traders/statements", "Computing the statements")
+def issue_statements(form: Submission) -> Done:
+    night = parse_night(form.text("night")) if form.text("night") else None
+    language, decimal_comma = form.text("language"), form.flag("decimal_comma")
+    if language not in LANGUAGES:
+        raise LocalError(f"choose one of these languages: {', '.join(LANGUAGES)}")
+    presentation = Presentation(load_catalogue(language), language, decimal_comma)
+    directory = export_directory(form.venue, f"{_STATEMENTS}-{language}{'-decimal-comma' if decimal_comma else ''}")
+
+    async def work(office: TraderOffice) -> Done:
+        selected = [office.book.find(form.text("trader"))] if form.text("trader") else []
+        if not (issues := await office.issue(selected, night, today(), form.progress)):
+            raise LocalError("no trader has a bar in this period. Assign bars first")
+        form.step("Writing the statements")
+        for done, issue in enumerate(issues):
+            form.progress(done, len(issues))
+            office.write(issue, directory, presentation)
+        new = sum(issue.is_new for issue in issues)
+        provisional = sum(issue.statement.contents.is_provisional for issue in issues)
+        return Done(
+            f"Statements: {new} new and {len(issues) - new} unchanged, of which {provisional} provisional.",
+            f"Download them below, or find them in {directory}. Give each trader only its own files.",
+        )
+
+    return _at_office(form, work)

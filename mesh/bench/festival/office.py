@@ -1,0 +1,138 @@
+"""Measures the pages of `tapmesh office` at rest, while sales arrive through a reader, and after a restart."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import time
+from dataclasses import dataclass
+from http.cookiejar import CookieJar
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+from urllib.request import HTTPCookieProcessor, OpenerDirector, ProxyHandler, Request, build_opener
+
+import trio
+
+from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
+from mesh.bench.festival.live import run_reader
+from mesh.bench.festival.live_traffic import Phase
+from mesh.bench.festival.programs import (
+    TIMEOUT_S,
+    InvalidMeasurement,
+    Program,
+    Programs,
+    open_programs,
+    peer_option,
+    run_command,
+)
+from mesh.bench.festival.run import Report, prepare_festival
+from mesh.bench.machine import describe_machine
+from mesh.demo.event import LOOPBACK
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.office.manager import open_manager
+from mesh.shell.office.registry_recovery import confirm_moved
+from mesh.shell.storage.store import REPLICA_FILE
+
+_PAGES: Final = (
+    *("/", "/sales", "/sales?night=1", "/sales/csv", "/wristbands?amount=50", "/wristbands?number={case}"),
+    *("/cases", "/cases/show?case={case}", "/lists", "/devices", "/settings"),
+    *("/closing", "/closing?night=1", "/payouts", "/traders"),
+)
+_TRAFFIC: Final = Phase(sales_per_s=10, seconds=30)
+_THINK_S: Final = 0.3
+_PROGRESS_PAGE: Final = 'id="working"'
+
+
+def measure_office(size: FestivalSize, keep: Path | None, report: Report) -> dict[str, Any]:
+    """Return the figures of each phase. The festival is generated under `keep`, unless it is there."""
+    with TemporaryDirectory(prefix="tapmesh-bench-") as scratch:
+        stores = prepare_festival(keep or Path(scratch), size, report)
+        copy = stores.copy_to(Path(scratch, "copy"), DeviceName.BAR)
+        stores.copy_keys_to(copy, DeviceName.GATEWAY, DeviceName.SETTLEMENT)
+        shutil.copytree(stores.office, copy.office, dirs_exist_ok=True)
+        confirm_moved(copy.office)
+        shutil.copy(stores.device(DeviceName.GATEWAY) / REPLICA_FILE, copy.office / MANAGER_DIRECTORY)
+        return {"sales": size.sales, "phases": trio.run(_measure, copy, size, report), "machine": describe_machine()}
+
+
+async def _measure(directory: FestivalDirectory, size: FestivalSize, report: Report) -> dict[str, Any]:
+    report("preparing an office that has synced the festival, and a reader")
+    async with open_manager(directory.office) as manager:
+        await manager.checkpoints.wait_until_saved()
+    async with run_reader(directory, size, [_TRAFFIC]) as live, open_programs(directory) as programs:
+        peer = await peer_option(live.reader)
+        report("first start")
+        office = await _Office.start(programs, peer)
+        phases = {"first start": await office.visit_pages(until_s=0)}
+        report("sales are arriving")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(live.receive, live.traffic.phases[0])
+            phases["with sales arriving"] = await office.visit_pages(trio.current_time() + _TRAFFIC.seconds)
+        await office.require_total(directory.device(DeviceName.BAR))
+        office.program.child.process.terminate()
+        await office.program.child.process.wait()
+        report("restart")
+        office = await _Office.start(programs, peer)
+        phases["restart"] = await office.visit_pages(until_s=0)
+    return phases
+
+
+@dataclass(slots=True)
+class _Office:
+    program: Program
+    origin: str
+    browser: OpenerDirector
+    ready_s: float = 0
+    """From the launch until the sales were shown."""
+
+    @classmethod
+    async def start(cls, programs: Programs, peer: str) -> _Office:
+        network = ("--port=0", "--join-port=0", "--no-mdns", f"--interface={LOOPBACK}", peer)
+        child = await programs.group.start(
+            "office", "office", f"--venue={programs.directory.office}", *network, "--json"
+        )
+        program = Program(child, trio.current_time())
+        origin, _, token = (await program.first("ready"))["address"].partition("/#")
+        office = cls(program, origin, build_opener(ProxyHandler({}), HTTPCookieProcessor(CookieJar())))
+        await office.fetch("/sign-in", f"token={token}".encode())
+        with trio.fail_after(TIMEOUT_S):
+            while _PROGRESS_PAGE in await office.fetch("/cases") + await office.fetch("/sales"):  # noqa: ASYNC110
+                await trio.sleep(_THINK_S)
+        office.ready_s = program.usage().wall_s
+        return office
+
+    async def fetch(self, path: str, form: bytes | None = None) -> str:
+        def fetch() -> str:
+            request = Request(self.origin + path, form, {"origin": self.origin})  # Always loopback.
+            try:
+                with self.browser.open(request, timeout=TIMEOUT_S) as response:
+                    return str(response.read().decode())
+            except OSError as error:
+                raise InvalidMeasurement(f"the office failed to serve {path}: {error}") from error
+
+        return await trio.to_thread.run_sync(fetch)
+
+    async def visit_pages(self, until_s: float) -> dict[str, Any]:
+        """Request every page at least once. Return the slowest answer of each, and the usage since the launch."""
+        case, slowest_ms = re.findall(r"case=(\w{4}-\w{4})", await self.fetch("/cases"))[0], dict[str, int]()
+        while not slowest_ms or trio.current_time() < until_s:
+            for page in _PAGES:
+                began = time.perf_counter()
+                if _PROGRESS_PAGE in await self.fetch(page.format(case=case)):
+                    raise InvalidMeasurement(f"{page} showed its progress instead of its figures")
+                slowest_ms[page] = max(slowest_ms.get(page, 0), round(1000 * (time.perf_counter() - began)))
+                await trio.sleep(_THINK_S)
+        usage = self.program.usage()
+        return {"ready_s": self.ready_s, "cpu_s": usage.cpu_s, "peak_mb": usage.peak_mb, "slowest_ms": slowest_ms}
+
+    async def require_total(self, reader: Path) -> None:
+        """Wait until the page shows the sales that the reader's night report has."""
+        _, result = await trio.to_thread.run_sync(run_command, "night", str(reader), "--json")
+        total_minor = sum(night["sales_minor"] for night in json.loads(result.stdout)["nights"])
+        with trio.move_on_after(TIMEOUT_S):
+            while f" {total_minor // 100}.{total_minor % 100:02}</dd>" not in await self.fetch("/sales"):  # noqa: ASYNC110
+                await trio.sleep(1)
+            return
+        raise InvalidMeasurement("the office's sales differ from those of the reader's night report")

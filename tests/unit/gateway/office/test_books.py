@@ -1,0 +1,188 @@
+"""The office's pages about money show the figures of the commands, and those that the test has kept."""
+
+import json
+import re
+from contextlib import contextmanager
+
+import pytest
+
+from gateway.office.charts import chart_by_hour
+from gateway.office.pages import payouts
+from mesh.core.kinds import Kind
+from mesh.entries.till import TillAction, TillBody
+from mesh.shell.office.payouts import DirectoryOffice
+from mesh.shell.storage.store import REPLICA_FILE
+from mesh.views.wristbands.number import wristband_number
+from tests.support.devices.replicas import store_logs
+from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
+from tests.support.night.closing import tapmesh
+from tests.support.night.logs import acknowledgements
+from tests.support.office import running_office
+from tests.support.settlement.trader_event import BEER, CASH, FRIES, Stall, TraderEvent
+from tests.unit.gateway.payouts.test_cli import Desk
+
+MARKUP = "=<b>Bar & 'C'"
+
+
+@pytest.fixture
+def event(tmp_path):
+    """In night 1, Bar A sells for 13.00 and the bar named `MARKUP` for 4.35 in cash. In night 2, Bar B sells 4.35."""
+    event = TraderEvent(tmp_path)
+    a, b = event.bars
+    event.bars.append(odd := Stall(event, MARKUP))
+    a.order(event.guest, BEER, BEER)
+    odd.log.append(Kind.TILL, TillBody(TillAction.FLOAT, 0, 10_000).encode())
+    odd.order(CASH, FRIES)
+    b.next_night()
+    b.order(event.guest, FRIES)
+    return event
+
+
+@contextmanager
+def office_of(event):
+    (event.home / "manager" / REPLICA_FILE).unlink()
+    store_logs(event.home / "manager", *event.logs)
+    with running_office(event.home) as browser:
+        yield browser
+
+
+def command_json(event, *words, code=0):
+    return json.loads(tapmesh(*words, event.home / "manager", "--json", code=code))
+
+
+def download(browser, page, name):
+    return browser.get(next(link for link in page.links if name in link)).body
+
+
+def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path):
+    with office_of(event) as browser:
+        for night, sold, owed in (("", "21.70", "17.35"), ("1", "17.35", "13.00"), ("2", "4.35", "4.35")):
+            page = browser.get(f"/sales?night={night}")
+            assert f"Sales less refunds EUR {sold}" in page.text and f"Owed to bars EUR {owed}" in page.text
+            takings, products, balances = (tmp_path / f"{name}{night}.csv" for name in ("t", "p", "w"))
+            options = ["--csv", takings, "--products", products, "--wristbands", balances, "--decimal-comma"]
+            tapmesh("settlement", "takings", event.home / "manager", *options, *(["--night", night] if night else []))
+            for table, file in (("takings", takings), ("products", products)):
+                assert browser.get(f"/sales/csv?night={night}&table={table}&decimal_comma=on").body == file.read_bytes()
+        assert browser.submit(page, "/sales/balances", decimal_comma="on").body == balances.read_bytes()
+        page = browser.get("/sales")
+        assert f"{MARKUP} 4.35 0.00 0.00" in page.text and f"{MARKUP} Open 104.35" in page.text
+        assert "<b>Bar" not in page.html and "Provisional" in page.text
+        assert b"'=<b>" in browser.get("/sales/csv").body
+        assert "has not begun" in browser.get("/sales?night=9").text
+
+
+def test_chart_shortens_long_breaks_and_shows_refunds_below_the_axis():
+    chart = chart_by_hour([(0, -150), (1_780_000_000_000, 900), (1_780_003_600_000, 450)])
+    refunds, first, second = chart.columns
+    assert [round(column.x / chart.column_width) for column in chart.columns] == [0, 4, 5]
+    zero = next(y for y, amount_minor in chart.grid if not amount_minor)
+    assert (refunds.y, first.y + first.height, first.height) == pytest.approx((zero, zero, 2 * second.height), abs=0.1)
+
+
+def test_wristband_is_found_by_its_top_up_and_a_clone_is_resolved_as_previewed(event, tmp_path):
+    (a, b, _), number = event.bars, wristband_number(event.guest.card)
+    clone = event.guest.clone()
+    a.order(event.guest, BEER)
+    b.order(clone, FRIES)
+    with office_of(event) as browser:
+        found = browser.get("/wristbands?till=Till&amount=200")
+        assert f"Wristband {number} Balance EUR 171.80" in found.text and "Bar A Sale 13.00 187.00" in found.text
+        assert "No matching top-up" in browser.get("/wristbands?amount=199").text
+        assert "is not a time" in browser.get("/wristbands?at=noon").text
+        (case,) = command_json(event, "cases", "list")["cases"]
+        assert f"{case['id']} Open {case['at_risk_minor'] / 100:.2f}" in browser.get("/cases").text
+        page = browser.get(f"/cases/show?case={number}")
+        tapmesh("cases", "export", number, event.home / "manager", "--out", tmp_path / "proof")
+        assert download(browser, page, "/cases/proof") == (tmp_path / "proof").read_bytes()
+        assert "Choose which taps" in browser.submit(page, "/cases/resolve").text
+        own = next(branch["name"] for branch in case["branches"] if branch["taps"][0]["device"] == "Bar A")
+        preview = browser.submit(page, "/cases/resolve", keep=own)
+        assert "balance 171.80 176.15 Guest: wristband blocked can pay" in preview.text
+        assert "reimbursed for this case 0.00 4.35" in preview.text
+        assert command_json(event, "cases", "list")["cases"] == [case]
+        assert "can pay again" in browser.confirm(preview).text
+        assert command_json(event, "cases", "history", number)["balance_minor"] == 17_615
+
+
+@pytest.mark.full
+def test_purchases_of_a_finder_are_reimbursed_from_the_history(event):
+    number = wristband_number(event.guest.card)
+    with office_of(event) as browser:
+        last = command_json(event, "cases", "history", number)["taps"][-1]["name"]
+        preview = browser.submit(browser.get(f"/wristbands?number={number}"), "/cases/resolve", first=last)
+        assert "balance 182.65 187.00" in preview.text
+        assert "Includes reimbursements of EUR 4.35" in browser.confirm(preview).text
+
+
+@pytest.mark.full
+def test_night_is_written_off_archived_and_ended(event, tmp_path):
+    event.logs.append(acknowledgements(event.venue, *((log, log.head_seq, None) for log in event.logs)))
+    with office_of(event) as browser:
+        page = browser.get("/closing?night=1")
+        assert "Night 1: not complete" in page.text and "<b>Bar" not in page.html
+        assert "Select at least one bar" in browser.submit(page, "/closing/sign-off").text
+        assert "It is not complete" in browser.submit(page, "/closing/archive").text
+        waiting = re.findall(r'name="device" value="(\d+)"', page.html)
+        report = command_json(event, "night", "--night", "1", code=6)
+        assert waiting == [bar["serial"] for bar in report["devices"] if not bar["is_complete"]]
+        page = browser.confirm(browser.submit(page, "/closing/sign-off", device=waiting, reason="gone"))
+        assert "Night 1: complete" in page.text and command_json(event, "night", "--night", "1")["is_complete"]
+        page = browser.confirm(browser.submit(page, "/closing/archive"))
+        assert "Night 1 Archived 17.35 200.00" in page.text
+        (tmp_path / "night.zip").write_bytes(download(browser, page, "night-1.zip"))
+        assert "is valid" in tapmesh("night", "verify", tmp_path / "night.zip", "--root", event.root)
+        assert "is not in" in browser.get("/exports?directory=archives&name=other.zip").text
+        page = browser.confirm(browser.submit(browser.get("/closing?night=2"), "/closing/end"))
+        assert "The event ended with night 2" in page.text
+        assert "End the event with night" in browser.confirm(browser.submit(page, "/closing/resume")).text
+
+
+@pytest.mark.full
+def test_trader_gets_a_statement_that_verifies(event, tmp_path):
+    with office_of(event) as browser:
+        page = browser.submit(browser.get("/traders"), "/traders/assign", trader=MARKUP, bar="Bar A", rate="10")
+        assert f"{MARKUP} Bars: Bar A. Commission: 10" in page.text and "<b>Bar" not in page.html
+        assert "Recorded payment" in browser.submit(page, "/traders/pay", amount="2,00").text
+        page = browser.submit(browser.get("/traders"), "/traders/pay", amount="2")
+        assert "Already recorded" in page.text
+        assert command_json(event, "traders", "list")["total"]["due_minor"] == 1300 - 130 - 200
+        assert f"{MARKUP} 13.00 1.30 2.00 9.70 Provisional" in browser.submit(page, "/traders/due").text
+        page = browser.confirm(browser.submit(page, "/traders/cancel-payment"))
+        page = browser.submit(page, "/traders/statements", language="fr")
+        for suffix in ("html", "csv", "zip"):
+            (tmp_path / f"statement.{suffix}").write_bytes(download(browser, page, f".{suffix}"))
+        assert download(browser, page, "certificate") == event.root.read_bytes()
+        assert re.search(r"Amount due +11.70", event.verify(tmp_path / "statement.zip"))
+        page = browser.submit(page, "/traders/assign", bar="Bar A", night="1", unassign="on")
+        assert "Bars: none" in page.text
+
+
+@pytest.mark.full
+def test_claims_are_imported_paid_and_returned(tmp_path, monkeypatch):
+    """The ledger is real, but is asked without a network, and is not an enrolled device."""
+    with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
+        desk = Desk(event)
+        desk.receive_logs()
+        monkeypatch.setattr("mesh.payouts.planning.has_ledger", lambda views: True)
+        office = DirectoryOffice(desk.venue, lambda: None, desk.ledger_heads)
+        monkeypatch.setattr(payouts, "connect_office", lambda *_: office)
+        rows = f"wristband,name,iban\n{desk.number},<i>Ann,{IBAN}\n{desk.number},Bob,{OTHER_IBAN}\n".encode()
+        with running_office(desk.venue) as browser:
+            page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/import", list=rows))
+            assert "Competing claims: 2" in page.text
+            assert "37.00 There are competing claims" in browser.submit(page, "/payouts/run").text
+            claims = browser.submit(browser.get("/payouts"), "/payouts/claims")
+            assert "<i>Ann ...3000 Competing" in claims.text
+            page = browser.submit(claims, "/payouts/decide", choose=desk.claims()["3000"]["claim"])
+            page = browser.confirm(browser.submit(page, "/payouts/run"))
+            page = browser.confirm(browser.submit(page, "/payouts/cancel"))
+            preview = browser.submit(page, "/payouts/run")
+            assert "SEPA transfers 1 37.00" in preview.text
+            account = {"ledger": "https://127.0.0.1:1", "holder": "Fest", "iban": IBAN}
+            page = browser.submit(browser.confirm(preview), "/payouts/export", **account)
+            assert "Owed to guests EUR 0.00 Bank payouts EUR 37.00" in page.text
+            assert b"<CtrlSum>37.00</CtrlSum>" in download(browser, page, ".xml")
+            payment = desk.claims()["3000"]["payment_ids"][0]
+            page = browser.confirm(browser.submit(page, "/payouts/returned", payment=payment))
+            assert "Owed to guests EUR 37.00" in page.text and desk.claims()["3000"]["status"] == "returned"
