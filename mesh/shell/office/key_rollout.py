@@ -139,6 +139,7 @@ async def turn_on(venue: Path, *, keyed_only: bool | None = None, in_bulk: bool 
 async def turn_off(venue: Path) -> RolloutStep:
     """Stop personalising wristbands and accept unkeyed chips. Keyed wristbands keep paying."""
     async with _open_office(venue) as (manager, authority, _):
+        authority.require_up_to_date()
         has_changed = await _set(manager, keyed_wristbands=False, keyed_only=False)
         return RolloutStep(key_status(manager, authority), has_changed, is_complete=True)
 

@@ -11,7 +11,7 @@ isolated device can keep selling after losing replica.db.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -50,13 +50,16 @@ class _VerifiedLog:
 
 
 def export_bootstrap(identity: Identity) -> tuple[bytes, ...]:
-    """Return this device's control logs as encoded batches, oldest first. The device must not be open."""
-    with lock_directory(identity.directory):
-        store = BatchStore(identity.directory / OWN_FILE, Durability.POWER_CUT)
-        try:
-            return tuple(_encode_control_logs(store, identity))
-        finally:
-            store.close()
+    """Return this device's control logs as encoded batches. The device must not be open.
+
+    After a restore from a backup, the entries that peers have returned are in replica.db, and are included.
+    """
+    with lock_directory(identity.directory), ExitStack() as stack:
+        paths = [identity.directory / OWN_FILE]
+        if not is_missing_or_empty(replica := identity.directory / REPLICA_FILE):
+            paths.append(replica)
+        stores = [stack.enter_context(closing(BatchStore(path, Durability.POWER_CUT))) for path in paths]
+        return tuple(_encode_control_logs(stores, identity))
 
 
 def import_bootstrap(identity: Identity, batches: Iterable[bytes]) -> int:
@@ -111,26 +114,45 @@ def _import_batches(batches: Iterable[bytes], replica: Path, root: VenueRoot) ->
         return sum(len(new.entries) for _log, new in additions)
 
 
-def _encode_control_logs(store: BatchStore, identity: Identity) -> Iterator[bytes]:
-    for log in store.logs():
-        if chain.parse_genesis(log.genesis, identity.root).lane is not Lane.CONTROL:
-            continue
-        for entries in _merge_batches(store.runs(log.log_id)):
-            yield encode([log.log_id, len(entries), chain.encode_batch(entries)])
+def _encode_control_logs(stores: Sequence[BatchStore], identity: Identity) -> Iterator[bytes]:
+    parts: dict[bytes, list[tuple[BatchStore, Branch]]] = {}
+    for store in stores:
+        for log in store.logs():
+            if _is_own_control_log(log, identity):
+                parts.setdefault(log.log_id, []).extend((store, branch) for branch in log.branches)
+    for log_id, branches in parts.items():
+        for entries in _split_into_batches(_read_chain(log_id, branches)):
+            yield encode([log_id, len(entries), chain.encode_batch(entries)])
 
 
-def _merge_batches(batches: Iterable[list[bytes]]) -> Iterator[list[bytes]]:
-    """Concatenate small batches up to the size limits of a batch."""
-    merged: list[bytes] = []
+def _is_own_control_log(log: StoredLog, identity: Identity) -> bool:
+    if identity.certificate.der not in log.genesis:  # Saves verifying the genesis of every device's logs.
+        return False
+    genesis = chain.parse_genesis(log.genesis, identity.root)
+    return genesis.lane is Lane.CONTROL and genesis.certificate.serial == identity.certificate.serial
+
+
+def _read_chain(log_id: bytes, branches: Iterable[tuple[BatchStore, Branch]]) -> Iterator[bytes]:
+    """Yield a log's entries from its beginning, up to the first gap. Forks are left to replication."""
+    tip = NO_PREV
+    for store, branch in sorted(branches, key=lambda part: part[1].from_seq):
+        if branch.prev == tip:
+            yield from store.read_entries(log_id, Segment(branch.number, branch.from_seq, branch.head.seq))
+            tip = branch.head.id
+
+
+def _split_into_batches(entries: Iterable[bytes]) -> Iterator[list[bytes]]:
+    batch: list[bytes] = []
     size = 0
-    for batch in batches:
-        added = sum(map(len, batch)) + 5 * len(batch)
-        if merged and (len(merged) + len(batch) > BATCH_ENTRIES_MAX or size + added > BATCH_BYTES_MAX):
-            yield merged
-            merged, size = [], 0
-        merged, size = merged + batch, size + added
-    if merged:
-        yield merged
+    for entry in entries:
+        added = len(entry) + 5
+        if batch and (len(batch) == BATCH_ENTRIES_MAX or size + added > BATCH_BYTES_MAX):
+            yield batch
+            batch, size = [], 0
+        batch.append(entry)
+        size += added
+    if batch:
+        yield batch
 
 
 def _group_by_log(batches: Iterable[bytes]) -> dict[bytes, list[bytes]]:

@@ -11,12 +11,15 @@ from mesh.shell.devices.device import open_device
 from mesh.shell.devices.rules_version import announce_rules_version
 from mesh.shell.doctor.checks import ExaminedDevice
 from mesh.shell.doctor.device import check_chip_keys
+from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import AuthorityRestored, open_authority
 from mesh.shell.office.chip_keys import office_keys
 from mesh.shell.office.key_rollout import KeysRefused, read_key_status, rotate, turn_off, turn_on
 from mesh.shell.office.manager import open_manager
+from mesh.shell.office.registry_recovery import recover_from_manager
 from mesh.shell.office.revoke import retire, revoke
 from mesh.shell.office.venue import OlderDevices, append_edit, build_bootstrap, edit_document
+from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.views.config.automerge_document import ConfigEdit
 from reader.program.key_check import report_missing_keys
 from tests.support.keyed_office import KeyedOffice
@@ -154,8 +157,26 @@ async def test_a_restored_office_has_the_same_keys_but_sends_none_until_it_has_s
     await build_bootstrap(backup)
     async with open_manager(backup) as manager:
         assert manager.views.chip_keys.entry_count == 0
-    with pytest.RaisesGroup(AuthorityRestored, allow_unwrapped=True):
-        await rotate(backup)
+    for change in (rotate, turn_off):
+        with pytest.RaisesGroup(AuthorityRestored, allow_unwrapped=True):
+            await change(backup)
+
+
+async def test_a_device_enrolled_by_a_restored_office_gets_what_the_lost_office_had_decided(tmp_path):
+    lost = await KeyedOffice(tmp_path / "event").create()
+    restored = KeyedOffice(shutil.copytree(lost.directory, tmp_path / "backup"))
+    await turn_on(lost.directory)
+    await lost.enrol("stolen")
+    await lost.revoke("stolen")
+    await rotate(lost.directory)
+    import_bootstrap(load_identity(restored.directory / "manager"), await build_bootstrap(lost.directory))
+    await recover_from_manager(restored.directory)
+
+    await restored.enrol("spare")
+    keys = await restored.keys_of("spare")
+    assert (sorted(keys.masters), keys.generation) == ([1, 2], 2)
+    async with open_device(restored.path("spare")) as device:
+        assert list(device.trust.revocations.serials()) == [load_identity(lost.path("stolen")).certificate.serial]
 
 
 async def test_a_device_reports_a_missing_key_until_it_arrives(tmp_path):
