@@ -14,7 +14,7 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.messages import _, capitalise, sentences
+from mesh.messages import _, capitalise, sentences, with_full_stop
 from mesh.replication.backlog import Backlog
 from mesh.views.wristbands.number import wristband_number
 from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
@@ -23,6 +23,7 @@ from reader.display.lines import decline_text, is_served, notice_text, order_tex
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
 from reader.display.variants import in_context
+from reader.messages import NOT_CHARGED
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import BALANCE_SYNC, CREDIT, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
 from reader.payments.abilities import ALL_ABILITIES, Abilities
@@ -74,6 +75,11 @@ def transient_panel(
 
 def rejection_panel(text: str) -> tuple[Panel, float]:
     return Panel(Light.PLAIN, _("NOTICE"), staff=text, is_rejection=True), NOTICE_S
+
+
+def refused_chip_panel(reason: str) -> tuple[Panel, float]:
+    """Return the panel for a chip that could not be read. The order stays open."""
+    return Panel(Light.RED, _("NOT ACCEPTED"), staff=sentences(with_full_stop(capitalise(reason)), NOT_CHARGED)), RED_S
 
 
 def sound_for(screen: Screen) -> Sound | None:

@@ -10,6 +10,7 @@ import click
 
 from mesh.commands.node import emit_status
 from mesh.core.currency import Currency
+from mesh.messages import capitalise
 from mesh.shell.service.program import Program
 from mesh.views.wristbands.number import wristband_number
 from reader.display import lines
@@ -94,7 +95,7 @@ class LineDisplay:
         self._program.emit(event, lines.format_line(screen, self._venue.currency, abilities), **data)
 
     def show_foreign_tag(self, reason: str) -> None:
-        self._program.emit("not_ours", f"AMBER  {reason}. Nothing was charged.", reason=reason)
+        self._program.emit("not_ours", f"RED    {capitalise(reason)}. Nothing was charged.", reason=reason)
 
     def show_help(self, rows: Sequence[str], state: TapState) -> None:
         self._program.emit("help", "\n".join(f"       {row}" for row in rows), commands=list(rows))

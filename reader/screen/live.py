@@ -17,7 +17,6 @@ from mesh.messages import join
 from mesh.replication.backlog import Backlog
 from reader.display import panels
 from reader.display.panel_parts import CheckoutStatus, Choice, Light, NightStatus, Panel, ScreenState, Sound
-from reader.messages import NOT_CHARGED
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
 from reader.screen.origin import CONSOLE
@@ -104,7 +103,7 @@ class LiveScreen:
 
     def show_foreign_tag(self, reason: str) -> None:
         if not self._is_showing_result():
-            self.show_rejection(join(". ", (reason, NOT_CHARGED)))
+            self._update(panels.refused_chip_panel(reason), Sound.DECLINED, b"")
 
     def show_rejection(self, reason: str, screen: str = CONSOLE) -> None:
         self._reply(*panels.rejection_panel(reason), screen)

@@ -149,6 +149,15 @@ def test_cancel_that_came_too_late_does_not_hide_that_it_was_paid(world, bar):
     assert bar.show(bar.counter.cancel()).panel.title == "NO ORDER"
 
 
+def test_chip_that_cannot_be_read_is_visibly_declined_and_leaves_the_order_open(world, bar):
+    enter_order(bar, 650)
+    bar.live.show_foreign_tag("this wristband is a copy")
+    panel, sound = bar.live.current().panel, bar.live.current().sound
+    assert (panel.light, panel.title, panel.amount, sound) == (Light.RED, "NOT ACCEPTED", "EUR 6.50", Sound.DECLINED)
+    assert panel.staff == "This wristband is a copy. Nothing was charged."
+    assert bar.show(bar.counter.hold(world.chip(2000))).panel.title == "PAID"
+
+
 def test_wristband_without_an_order_shows_its_balance(world, bar):
     shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.title, shown.panel.amount, shown.sound) == ("BALANCE", "EUR 20.00", None)
