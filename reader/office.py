@@ -25,7 +25,7 @@ from reader.card import BlankWristband, ValidWristband, card_id, read_card
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused
 from reader.tap.venue_views import venue_terms
-from reader.wristbands.provisioning import personalise_wristband, read_wristband, reset_wristband
+from reader.wristbands.provisioning import personalise_wristband, read_wristband, refuse_foreign_keys, reset_wristband
 
 
 class Verdict(StrEnum):
@@ -69,6 +69,7 @@ class WristbandDesk:
     def _reset(self, chip: ChipProfile, policy: ResetPolicy) -> Outcome:
         if isinstance(chip, Ntag21xChip):
             return Outcome(Verdict.REFUSED, "Refused: only NTAG 424 DNA wristbands can be reset.")
+        refuse_foreign_keys(chip, self._keys)
         identity, slots = read_wristband(chip, self._terms)
         card = card_id(self._terms.card_id_key, identity.uid, identity.serial)
         match read_card(slots, self._holdings.views.devices.sealing_keys, None):

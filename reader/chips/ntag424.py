@@ -39,6 +39,7 @@ from reader.chips.secure_messaging import diversify
 UID_BYTES: Final = 7
 NDEF_LENGTH_BYTES: Final = 2
 NOT_FACTORY_STATE: Final = _("use another wristband: this one has been configured by someone else")
+_FOREIGN_KEYS: Final = _("use another wristband: this one has the keys of another event or supplier")
 _NO_MASTERS: Final = _("use the office or a till: this device does not have all of the event's wristband keys")
 _ANY_CARD: Final = WristbandContext(bytes(8), bytes(4), None)
 
@@ -111,6 +112,8 @@ class Ntag424Chip(IsoDepChip):
             return
         keys = None if card is None else card.chip_keys
         if keys is None or self._generation not in keys.masters:
+            if card is not None and self._link.key_version(self._generation) != key_version(card.event):
+                raise ChipRefused(_FOREIGN_KEYS)
             raise ChipRefused(_("use another reader, or let this one sync: it does not have this wristband's key"))
         self._authenticate(keys, self._generation)
         active = max((held for held in keys.masters if held <= keys.generation), default=ADMIN_KEY)
@@ -210,7 +213,7 @@ class Ntag424Chip(IsoDepChip):
             raise ChipRefused(NOT_FACTORY_STATE)
         versions = [self._link.key_version(number) for number in KEY_NUMBERS]
         if not set(versions) <= {0, key_version(keys.event)}:
-            raise ChipRefused(_("use another wristband: this one has the keys of another event or supplier"))
+            raise ChipRefused(_FOREIGN_KEYS)
         return versions
 
     def _erase(self, slots: Sequence[bytes]) -> bool:

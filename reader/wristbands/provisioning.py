@@ -42,6 +42,12 @@ def personalise_wristband(chip: ChipProfile, keys: ChipKeys) -> bool:
     return True
 
 
+def refuse_foreign_keys(chip: ChipProfile, keys: ChipKeys) -> None:
+    """Refuse a chip whose keys are neither the factory's nor this event's, without a failed authentication."""
+    chip.select()
+    _require_keys(chip).check_key_versions(keys)
+
+
 def reset_wristband(chip: ChipProfile, keys: ChipKeys) -> bool:
     """Erase an NTAG 424 DNA and restore its factory keys. Return False if it was in that state already.
 

@@ -1,5 +1,6 @@
 """A queue of wristbands at the office's antenna."""
 
+from collections import defaultdict
 from itertools import count
 
 import pytest
@@ -77,11 +78,16 @@ def test_each_wristband_counts_once_and_a_torn_one_resumes(venue):
     assert torn.is_factory_fresh()
 
 
-def test_another_events_office_leaves_a_wristband_alone(venue, tmp_path):
+def test_another_events_office_leaves_a_wristband_alone(venue, tmp_path, monkeypatch):
     other, band = trio.run(Office(tmp_path / "other").create).directory, Band()
     for office in (venue, other):
         trio.run(turn_on, office)
+    versions = defaultdict(count(1).__next__)  # One pair of random events in 255 would share a version.
+    monkeypatch.setattr("reader.chips.ntag424.key_version", versions.__getitem__)
     with open_desk(venue) as ours, open_desk(other) as theirs:
-        jobs = ours.personalising(), theirs.personalising(), theirs.resetting(), ours.resetting()
-        results = [verdict for job in jobs for verdict in verdicts(job, 1, (band, None))]
-    assert results == [Verdict.DONE, Verdict.REFUSED, Verdict.REFUSED, Verdict.DONE]
+        assert verdicts(ours.personalising(), 1, (band, None)) == [Verdict.DONE]
+        before = band.image
+        for job in (theirs.personalising(), theirs.resetting()):
+            assert verdicts(job, 1, (band, None)) == [Verdict.REFUSED]
+        assert band.image == before, "the chip counts failed authentications"
+        assert verdicts(ours.resetting(), 1, (band, None)) == [Verdict.DONE]

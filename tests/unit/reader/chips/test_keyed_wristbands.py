@@ -227,6 +227,14 @@ def test_keys_of_another_event_are_never_tried(band):
             assert foreign.image == image and Native.AUTHENTICATE not in [sent[1] for sent in foreign.sent]
 
 
+@pytest.mark.parametrize("keys", [None, replace(OTHER_EVENT, masters={2: bytes(16)})])
+def test_reader_without_the_key_does_not_wait_for_that_of_another_event(band, keys):
+    for event, advice in ((KEYS.event, "let this one sync"), (OTHER_EVENT.event, "another event")):
+        (chip := band.activate()).select()
+        with pytest.raises(ChipRefused, match=advice):
+            chip.enter(replace(CARD, event=event, chip_keys=keys))
+
+
 def test_bulk_personalisation_is_idempotent_and_leaves_the_top_up_to_a_till_with_a_readers_keys():
     band = Band(BLANK.programmed(60, b"left by an old URL"))
     assert [personalise_wristband(band.activate(), KEYS) for _ in range(2)] == [True, False]
