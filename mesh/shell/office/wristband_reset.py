@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payouts.payable import HOLD_TEXTS, assess_payable
 from mesh.views.night.assemble import night_report
 from mesh.views.night.holdings import Holdings
@@ -45,9 +46,15 @@ class ResetPolicy:
             return HOLD_TEXTS[payable.holds[0]]
         if any(payout.state is PayoutState.PENDING for payout in payable.payouts):
             return "its bank payout has not been released yet"
-        if record_hash is not None and not views.cards.writes(card, record_hash):
+        if record_hash is not None and not self._is_accounted_for(card, record_hash):
             return "the office has no valid entry for its last tap"
         return None
+
+    def _is_accounted_for(self, card: bytes, record_hash: bytes) -> bool:
+        """Return True if a valid tap or a cancelled debit wrote the record. A cancelled credit may have been paid."""
+        cards = self._holdings.views.cards
+        is_cancelled = bool(cards.given_up_by(record_hash[:HASH_PREFIX_BYTES]))
+        return cards.writes(card, record_hash) or (is_cancelled and not cards.has_aborted_credit(card))
 
     def _read_entry(self, log_id: bytes, seq: int) -> Iterator[bytes]:
         return (entry for batch in self._holdings.batches(log_id, seq, seq) for entry in batch.entries)

@@ -13,7 +13,7 @@ from mesh.entries.bank_payout import (
     split_release,
 )
 from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.wristband_record import record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.shell.office.wristband_reset import ResetPolicy
 from mesh.shell.service.night import open_holdings
 from tests.support.factory import Wristband
@@ -67,6 +67,14 @@ def test_a_top_up_that_only_the_chip_shows_is_kept(night):
     end_event(night)
     night.band.top_up(night.till.fork(), 2000)
     assert "no valid entry for its last tap" in obstacle(night, night.band)
+
+
+def test_a_cancelled_sale_that_only_the_chip_shows_does_not_keep_a_replaced_wristband(night):
+    Wristband(night.venue, 2).reissue(night.till, night.band, 3500)
+    torn = night.band.sell(night.bar.fork(), 500)
+    night.bar.abort(torn.tap_id, torn.written[:RECORD_BYTES])
+    end_event(night)
+    assert obstacle(night, night.band) is None
 
 
 def test_an_open_case_keeps_the_wristband(night):
