@@ -7,6 +7,7 @@ from contextlib import closing
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
+from mesh.shell.doctor.device import check_running
 from reader.chips.profile import NoReaderDevice
 
 DEVICE_DEFAULT = "usb"
@@ -21,7 +22,9 @@ def nfc_device(examined: ExaminedDevice) -> list[Diagnosis]:
     path = examined.device_path or configured or DEVICE_DEFAULT
     details = {"device": path}
     if examined.running is not None:
-        return [Diagnosis("nfc", Severity.GOOD, f"{path}: in use by process {examined.running}", facts=details)]
+        if any(reported.name == "nfc" for reported in check_running(examined)):
+            return []
+        return [Diagnosis("nfc", Severity.GOOD, f"in use by process {examined.running}", facts=details)]
     # Imported late: nfcpy is slow to import, and most devices have no NFC reader.
     from reader.chips.radio import NO_DEVICE, open_hardware  # noqa: PLC0415
 

@@ -13,7 +13,7 @@ from tests.support.hardware.nfc_reader import bar, outcome, venue
 from tests.support.hardware.radio import Memory
 from tests.support.hardware.serial_board import PtyBoard
 from tests.support.hardware.wristbands import until_gone
-from tests.support.processes.commands import READER, STALL, STATUS
+from tests.support.processes.commands import DOCTOR, READER, STALL, STATUS
 from tests.support.processes.deployment import LOCAL_OPTIONS
 from tests.support.processes.programs import Program, run
 
@@ -41,6 +41,9 @@ def test_reader_takes_cash_without_its_pn532_and_finishes_an_interrupted_tap(bar
     status = json.loads(run(STATUS, "--dir", bar.directory, "--json").stdout)
     assert "nfc" in [warning["code"] for warning in status["warnings"]]
     assert "nfc_reader_lost" in [fault["code"] for fault in status["faults"]]
+    checks = json.loads(run(DOCTOR, "--dir", bar.directory, "--no-network", "--json").stdout)["checks"]
+    (nfc,) = [check for check in checks if check["name"] == "nfc"]
+    assert "disconnected" in nfc["found"]
     reader.request("status", "nfc_lost")
     reader.request("float 100", "drawer")
     assert "NFC reader is disconnected" in reader.request("sale 3.00", "amber")["staff"]
