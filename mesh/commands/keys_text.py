@@ -53,7 +53,7 @@ def waiting_lines(status: KeyStatus, verdict: str) -> Iterator[str]:
     yield f"{verdict}: waiting for {len(status.waiting)} of {format_count(len(status.holders), 'device')}."
     yield from (f"  {line}" for line in holder_lines(status.waiting))
     yield "Start them, or send a courier there and back. Then repeat this command."
-    yield "For a device that is permanently gone, run 'tapmesh venue retire'."
+    yield "If one may have been stolen, run 'tapmesh venue revoke'. If it was destroyed, run 'tapmesh venue retire'."
 
 
 def warning_lines(status: KeyStatus, venue: Path) -> Iterator[str]:

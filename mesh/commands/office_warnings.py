@@ -42,6 +42,7 @@ FIELD_OPTIONS: Final = {
     **SELLER_OPTIONS,
 }
 """The option that sets each field. Other fields are shown under their own names."""
+_SWITCHES: Final = frozenset({"keyed_wristbands", "keyed_only", "keyed_in_bulk"})
 
 
 def merge_lines(view: VenueConfigView, before: Sequence[bytes]) -> Iterator[str]:
@@ -65,6 +66,8 @@ def merge_lines(view: VenueConfigView, before: Sequence[bytes]) -> Iterator[str]
 
 def _format_value(field: str, value: object, currency: Currency) -> str:
     match value:
+        case _ if field in _SWITCHES:
+            return "set" if value else "not set"
         case None:
             return "not defined" if field.startswith(ZONE_PREFIX) else "the default"
         case bytes():

@@ -63,6 +63,10 @@ def test_sequential_equal_and_unrelated_edits_are_no_conflict():
     assert "--fiscal is now 'fr' (was 'none')" in printed(merged(first, second), first)
 
 
+def test_switch_is_reported_in_words():
+    assert "'venue keys on' is now set (was not set)" in printed(edited(BASE, ConfigEdit(keyed_wristbands=1)), BASE)
+
+
 def test_edit_that_loses_to_a_change_and_its_reversal_is_reported():
     first = edited(
         BASE, ConfigEdit(fiscal="fr", zones_removed=("south",)), ConfigEdit(fiscal="none", zones_added=("south",))
