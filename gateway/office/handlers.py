@@ -13,6 +13,7 @@ from gateway.office.form_data import FormData
 from gateway.office.office import Office
 from gateway.office.progress import Progress
 from gateway.office.replica import Source
+from gateway.office.wording import reword
 from mesh.errors import LocalError
 from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.spreadsheets.workbook import is_workbook
@@ -156,7 +157,12 @@ class Routes:
 def render(office: Office, template: str, context: Mapping[str, object]) -> str:
     """Render a template with the names that all of them may use."""
     config = office.config
-    shared = {"config": config, "money": None if config is None else config.currency.format, "clock": format_time}
+    shared = {
+        "config": config,
+        "money": None if config is None else config.currency.format,
+        "clock": format_time,
+        "reword": reword,
+    }
     return render_template(__package__, template, **{**shared, **context})
 
 

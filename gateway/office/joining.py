@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,7 @@ from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.output import Output
 
 POLL_S: Final = 1.0
+START_S_MAX: Final = 20.0
 LINGER_S: Final = 120.0
 """After the last code is used, its device may still be downloading the response, or may have to ask again."""
 
@@ -26,6 +28,13 @@ class JoinListener:
         self.port: int | None = None
         """None while it is not listening."""
         self.problem: str | None = None
+
+    def wait_until_listening(self) -> int | None:
+        """Block until a new code can be used, and return the port. Return None if that fails."""
+        deadline = time.monotonic() + START_S_MAX
+        while self.port is None and self.problem is None and time.monotonic() < deadline:
+            time.sleep(POLL_S / 20)
+        return self.port
 
     async def run(self) -> None:
         is_attacked = False

@@ -15,7 +15,8 @@ from typing import Final, NoReturn
 
 import trio
 
-from mesh.core.kinds import Lane, Role
+from gateway.office.confirmations import ListConfirmations, list_versions
+from mesh.core.kinds import SELLING, Lane, Role
 from mesh.errors import LocalError, TapmeshError
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.net.network import Network, NetworkSettings
@@ -31,6 +32,9 @@ from mesh.shell.system.lock import StoreInUse, is_awaited, is_locked, lock_direc
 SYNCED_FILE: Final = "last-sync"
 """Its modification time is that of the last sync, so that the age is known after a restart."""
 POLL_S: Final = 0.1
+OBSERVE_S: Final = 0.5
+COMPARE_S: Final = 2.0
+REPUBLISH_S: Final = 60.0
 RESUME_S: Final = 0.7
 """A command opens the manager several times in a row. The sync resumes once it has been free for this long."""
 ZONE_VISIT_S: Final = 8.0
@@ -49,7 +53,8 @@ class BackgroundSync:
         """When the office last had all entries of a connected device, in Unix seconds."""
         self.reached: tuple[str, ...] = ()
         """The devices that confirmed the last publishing round."""
-        self._saved_at = 0.0
+        self.confirmations = ListConfirmations(self._directory)
+        self._saved_at = self._republish_at = 0.0
         self._published: object = None
         self._zones_seen: dict[str, str] = {}
         self._is_paused = self._has_started = False
@@ -110,8 +115,8 @@ class BackgroundSync:
                 await nursery.start(network.run)
                 nursery.start_soon(self._visit_zones, device, network)
                 nursery.start_soon(self._serve_status, device)
-                while not (self._is_paused or is_awaited(self._directory)):
-                    self._observe(device)
+                nursery.start_soon(self._keep_observing, device)
+                while not (self._is_paused or is_awaited(self._directory)):  # noqa: ASYNC110  # Another process asks.
                     await trio.sleep(POLL_S)
                 nursery.cancel_scope.cancel()
             await device.checkpoints.wait_until_saved()
@@ -122,16 +127,25 @@ class BackgroundSync:
             async with serve_status(self._directory, StatusReporter(device).report):
                 await trio.sleep_forever()
 
-    def _observe(self, device: Device) -> None:
-        now = time.time()
-        peers = device.node.status(trio.current_time()).peers
+    async def _keep_observing(self, device: Device) -> NoReturn:
+        while True:
+            await self._observe(device)
+            await trio.sleep(OBSERVE_S)
+
+    async def _observe(self, device: Device) -> None:
+        now, status = time.time(), device.node.status(trio.current_time())
+        peers = status.peers
+        self.confirmations.record(device, [peer.peer for peer in peers if peer.in_step])
         if not peers:
             self.state = "No device is connected"
         elif (backlog := device.node.backlog(trio.current_time())) is not None:
             self.state = f"Catching up: {backlog.percent}%"
         else:
             self.state = "Connected"
-            if any(peer.in_step for peer in peers):
+            # While sales keep arriving, two devices may never hold exactly the same entries at one moment.
+            settled = any(trio.current_time() - peer.met_at > COMPARE_S for peer in peers) and not status.missing
+            if settled or any(peer.in_step for peer in peers):
+                await device.replica.committed()
                 self.synced_at = now
         if self.synced_at == now and now - self._saved_at > _SAVE_S:
             self._saved_at = now
@@ -142,7 +156,7 @@ class BackgroundSync:
         """Publish to every device when there is something new. Otherwise follow a gateway, or the zones in turn."""
         move_at = trio.current_time() + ZONE_VISIT_S
         while True:
-            if self._round_wanted is not None or self._published != _own_heads(device):
+            if self._round_wanted is not None or self._published != _own_heads(device) or self._has_latecomers(device):
                 await self._publish(device, network)
             elif trio.current_time() >= move_at:
                 peers = device.node.status(trio.current_time()).peers
@@ -153,6 +167,16 @@ class BackgroundSync:
                 move_at = trio.current_time() + ZONE_VISIT_S
             network.on_found = lambda peer: self._zones_seen.update({peer.node: peer.zone})
             await trio.sleep(POLL_S)
+
+    def _has_latecomers(self, device: Device) -> bool:
+        """Return True, at intervals, if a bar on this network has not confirmed the lists."""
+        if time.monotonic() < self._republish_at:
+            return False
+        self._republish_at = time.monotonic() + REPUBLISH_S
+        bars = (one for one in device.devices.all() if one.roles & SELLING and one.node in self._zones_seen)
+        trusted = (bar for bar in bars if bar.serial not in device.trust.revocations)
+        versions = list_versions(device.views)
+        return any(self.confirmations.lacking(bar, versions) for bar in trusted)
 
     def _next_zone(self, device: Device) -> str:
         zones, config = set(self._zones_seen.values()), device.venue.document()
@@ -166,8 +190,11 @@ class BackgroundSync:
         publishing = PublishingRound(device, network, open_authority(self._venue / AUTHORITY_DIRECTORY).released())
         await publishing.run()
         await device.replica.flushed()
+        if sum(Role.MANAGER in one.roles for one in device.devices.all()) == 1:  # It confirmed only our own entries.
+            self.confirmations.record(device, publishing.reached.values())
+        self._republish_at = time.monotonic() + REPUBLISH_S
         recover_registry(self._venue, device, has_synced=publishing.was_in_sync)
-        self._zones_seen |= {node: peer.zone for node, peer in publishing.discovered.items()}
+        self._zones_seen = {node: peer.zone for node, peer in publishing.discovered.items()}
         self._published, self.reached = heads, tuple(sorted(one.name for one in publishing.reached.values()))
         if network.settings != self._settings or not network.links:
             network.settings = self._settings

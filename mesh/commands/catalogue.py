@@ -86,11 +86,11 @@ def show(venue: Path) -> None:
                 f"{len(lists)} price lists were published at the same time. All bars use this one until you publish "
                 "again:"
             )
-        rows = [_product_row(product, lists[0], currency) for product in lists[0].products]
+        rows = [product_row(product, lists[0], currency) for product in lists[0].products]
         echo_lines(format_table([("No.", "Product", "Price", "VAT", "Category", "Details"), *rows], "><>><"))
 
 
-def _product_row(product: Product, catalogue: Catalogue, currency: Currency) -> tuple[str, ...]:
+def product_row(product: Product, catalogue: Catalogue, currency: Currency) -> tuple[str, ...]:
     details = product_details(product, catalogue, currency)
     price, rate, category = currency.format(product.price_minor), details.pop("VAT", ""), details.pop("category", "")
     more = "; ".join(f"{label} {text}" for label, text in details.items())

@@ -76,18 +76,25 @@ def exposure(
     with exit_on_error():
         draft = _load_draft(plan_file, options)
         config = None if venue is None else read_config(venue)
-        if config is not None:
-            draft = replace(draft, currency=config.currency.code)
         if plot is not None:
             require_plot_file(plot)
-        plan = draft.plan()
-        zones = sum(zone.readers > 0 for zone in plan.zones)
-        threat = _build_clone_threat(draft, plan, options, config)
-        clones = compute_exposure(threat, zones, plan.readers)
-        stolen = _build_theft_threat(threat, draft, plan, config, options["tills"])
+        clones, stolen, currency = estimate_exposure(draft, config, options)
         if plot is not None:
-            save_plot(clones, plan.currency, plot)
-        _print_result(clones, stolen, KeySettings.of(config), plan.currency, plot, in_json=in_json)
+            save_plot(clones, currency, plot)
+        _print_result(clones, stolen, KeySettings.of(config), currency, plot, in_json=in_json)
+
+
+def estimate_exposure(
+    draft: PlanDraft, config: VenueConfig | None, options: dict[str, Any]
+) -> tuple[CloneExposure, StolenDeviceExposure, Currency]:
+    """`options` are named like those of the command. Only `tills` is required."""
+    if config is not None:
+        draft = replace(draft, currency=config.currency.code)
+    plan = draft.plan()
+    zones = sum(zone.readers > 0 for zone in plan.zones)
+    threat = _build_clone_threat(draft, plan, options, config)
+    clones = compute_exposure(threat, zones, plan.readers)
+    return clones, _build_theft_threat(threat, draft, plan, config, options["tills"]), plan.currency
 
 
 def _print_result(
@@ -139,14 +146,14 @@ def _build_clone_threat(
     cap, configured, ceiling = plan.money.per_tap_cap_minor, draft.limits, draft.ceiling
     if config is not None:
         configured, ceiling = config.stated, None
-        if options["per_tap_cap"] is None:
+        if options.get("per_tap_cap") is None:
             cap = config.per_tap_cap_minor
-    ceiling = options["ceiling"] or ceiling
+    ceiling = options.get("ceiling") or ceiling
     if ceiling is not None:
         configured = replace(configured, offline_ceiling_minor=parse_plan_amount(plan.currency, "ceiling", ceiling))
-    if options["taps"] is not None:
+    if options.get("taps") is not None:
         configured = replace(configured, offline_taps_max=options["taps"])
-    if options["velocity"] is not None:
+    if options.get("velocity") is not None:
         taps, window_s = parse_velocity(options["velocity"])
         configured = replace(configured, velocity_taps_max=taps, velocity_window_s=window_s)
     _validate_bounds(configured, draft.copies, plan.currency)
@@ -155,7 +162,7 @@ def _build_clone_threat(
     threat = CloneThreat(
         limits=configured.with_cap(example_cap if effective_cap is None else effective_cap),
         per_tap_cap_minor=example_cap if effective_cap is None else effective_cap,
-        balance_minor=None if options["balance"] is None else plan.money.balance_minor,
+        balance_minor=None if options.get("balance") is None else plan.money.balance_minor,
         wristbands=draft.copies.wristbands,
         noticed_s=draft.copies.noticed_s,
         pace_s=plan.thief.pace_s,

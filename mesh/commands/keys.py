@@ -14,6 +14,7 @@ from mesh.commands.keys_text import holder_lines, setting_lines, waiting_lines, 
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import (
+    Publication,
     fetch_entries,
     network_options,
     publishing_advice,
@@ -104,15 +105,15 @@ def rotate(venue: Path, **network: Any) -> None:
 def _roll_out(
     venue: Path, network: dict[str, Any], advance: Callable[[], Awaitable[RolloutStep]], pending: str = ""
 ) -> None:
-    """Sync and advance in turns, until the change is complete and published or has to wait for devices."""
-    has_devices = bool(trio.run(read_key_status, venue).holders)
-    publication = fetch_entries(venue, **network) if has_devices else None
-    step = trio.run(advance)
-    while step.has_changed and publication is not None and publication.reached:
-        publication = sync_with_devices(venue, quiet=True, **network)
-        if step.is_complete:
-            break
-        step = trio.run(advance)
+    publications: list[Publication] = []
+
+    def sync() -> bool:
+        run = partial(sync_with_devices, quiet=True) if publications else fetch_entries
+        publications.append(run(venue, **network))
+        return bool(publications[-1].reached)
+
+    step = key_rollout.roll_out(venue, advance, sync)
+    publication = publications[-1] if publications else None
     waiting = () if step.is_complete else waiting_lines(step.status, pending)
     echo_lines(join_sections(waiting, setting_lines(step.status), warning_lines(step.status, venue)))
     echo("")

@@ -91,7 +91,7 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
             _print_suggestion(config.currency if config else currency_of(currency), venue, options)
             return
         assert config is not None and venue is not None
-        changes = _parse_changes(config, options, next_period=next_period)
+        changes = parse_limit_changes(config, options, next_period=next_period)
         if changes != DEFAULT_LIMITS:
             config = trio.run(partial(edit_document, venue, ConfigEdit(limits=changes)))
         echo_lines(limit_lines(config))
@@ -99,11 +99,11 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
             echo_lines(["", f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}"])
 
 
-def limit_lines(config: VenueConfig) -> list[str]:
-    """Format the limits and caps as a table that marks defaults and names each limit's option."""
+def limit_settings(config: VenueConfig) -> tuple[tuple[str, str, int | None, str], ...]:
+    """Return each limit's label, its value as text, its stated value (None for a default) and its option."""
     limits, caps, stated, money = config.limits, config.caps, config.stated, config.currency.format
     velocity = f"{limits.velocity_taps_max} per {format_length(limits.velocity_window_s)}"
-    settings = (
+    return (
         ("Offline spending per wristband", money(limits.ceiling_minor), stated.offline_ceiling_minor, "--ceiling"),
         ("Offline taps per wristband", str(limits.taps_max), stated.offline_taps_max, "--taps"),
         ("Offline tap rate per wristband", velocity, stated.velocity_taps_max, "--velocity"),
@@ -115,20 +115,26 @@ def limit_lines(config: VenueConfig) -> list[str]:
         ("Till payouts per period", money(caps.till_payouts_minor), stated.till_payouts_cap_minor, "--till-payouts"),
         ("Reimbursement per cloned wristband", money(caps.copy_minor), stated.copy_cap_minor, "--copy-cap"),
     )
+
+
+def limit_lines(config: VenueConfig) -> list[str]:
+    """Format the limits and caps as a table that marks defaults and names each limit's option."""
+    settings = limit_settings(config)
     rows = [(label, text, "(default)" if value is None else "", option) for label, text, value, option in settings]
     return [
         *format_table([("Limit", "Maximum", "", "Option"), *rows], "<><"),
-        f"Current period: {limits.period}. Start a new one each day with 'tapmesh venue limits --next-period'.",
+        f"Current period: {config.limits.period}. Start a new one each day with 'tapmesh venue limits --next-period'.",
         *chip_limit_lines(config),
     ]
 
 
-def _parse_changes(config: VenueConfig, options: dict[str, Any], *, next_period: bool) -> ConfiguredLimits:
-    changes = ConfiguredLimits(offline_taps_max=options["taps"], allowance_periods=options["periods"])
+def parse_limit_changes(config: VenueConfig, options: dict[str, Any], *, next_period: bool) -> ConfiguredLimits:
+    """`options` are named like those of the command. A missing one keeps its limit."""
+    changes = ConfiguredLimits(offline_taps_max=options.get("taps"), allowance_periods=options.get("periods"))
     for option, field in _AMOUNT_FIELDS.items():
-        if options[option] is not None:
+        if options.get(option) is not None:
             changes = replace(changes, **{field: config.currency.parse(options[option])})
-    if options["velocity"] is not None:
+    if options.get("velocity") is not None:
         taps, window_s = parse_velocity(options["velocity"])
         changes = replace(changes, velocity_taps_max=taps, velocity_window_s=window_s)
     if next_period:

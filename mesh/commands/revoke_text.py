@@ -19,8 +19,8 @@ from mesh.errors import PeerError
 from mesh.shell.office.revoke import DeviceRecord, RevocationPreview
 from mesh.views.cutoff.effect import CutoffEffect, wristbands_of
 from mesh.views.cutoff.history import HistoryEntry
-from mesh.views.cutoff.plan import CutoffPlan, CutoffPosition, as_options
-from mesh.views.cutoff.timeline import TimelineRow, build_timeline
+from mesh.views.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options
+from mesh.views.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.top_up_voids import is_top_up_void
 
@@ -57,10 +57,12 @@ def timeline_lines(record: DeviceRecord, around_ms: int | None) -> Iterator[str]
     yield from (_row_line(row, money) for row in rows[max(0, split - _ROWS_AROUND) : split])
     yield f"  ---- {_time(around_ms)} ----"
     yield from (_row_line(row, money) for row in rows[split : split + _ROWS_AROUND])
-    if any(row.is_backdated or row.is_forked or row.is_unlinked for row in rows[:split]):
+    cutoff = cutoff_before(rows, around_ms)
+    if cutoff is None:
         yield "The order of the earlier entries is in doubt. See the notes in --list, and choose the last one to keep."
     else:
-        yield f"To keep the entries before that time: --cut {rows[split - 1].position if split else 'none'}"
+        option = cutoff.value if isinstance(cutoff, CutoffPreset) else cutoff
+        yield f"To keep the entries before that time: --cut {option}"
     yield "A thief can set the clock. Check with the staff that the last entry to keep is theirs."
 
 

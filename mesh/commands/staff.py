@@ -53,12 +53,12 @@ def publish(
         office = trio.run(partial(load_office, venue, read_only=dry_run))
         before = office.views.staff.current()
         if dry_run:
-            dialogue.print_lines(_describe_changes(before, plan_staff(office, rows), rows))
+            dialogue.print_lines(describe_staff_changes(before, plan_staff(office, rows), rows))
             echo(f"{format_count(len(rows), 'cashier')} would be able to sign in.")
             dialogue.end_dry_run()
             return
         roster, pins = trio.run(record_staff, venue, rows)
-        dialogue.print_lines(_describe_changes(before, roster, rows))
+        dialogue.print_lines(describe_staff_changes(before, roster, rows))
         if pins:
             echo("New PINs. They are shown only once:")
             echo_lines(format_table([("PIN", "Cashier"), *((pin, name) for name, pin in pins.items())]))
@@ -67,7 +67,7 @@ def publish(
         try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
 
 
-def _describe_changes(before: StaffList | None, after: StaffList, rows: Sequence[StaffRow]) -> Iterator[str]:
+def describe_staff_changes(before: StaffList | None, after: StaffList, rows: Sequence[StaffRow]) -> Iterator[str]:
     """Yield a line for each new, changed or removed cashier, without PINs."""
     previous = {} if before is None else {cashier.number: cashier for cashier in before.cashiers}
     for cashier, row in zip(after.cashiers, rows, strict=True):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -56,12 +56,12 @@ def deliver(delivery: Path, venue: Path, *, again: bool, dry_run: bool, yes: boo
         data = read_list_file(delivery, csv_bytes_max=STOCK_CSV_BYTES_MAX, meaning="the delivery list")
         office = trio.run(partial(load_office, venue, read_only=dry_run))
         registers = office.read_bar_names()
-        quantities = _read_quantities(office, registers, data, dialogue)
+        quantities = read_quantities(office, registers, data, dialogue)
         bars = sorted({bar for bar, _ in quantities})
         is_new = plan_delivery(office, quantities, again=again) is not None
         if is_new:
-            dialogue.print_lines(_describe_movements(office, quantities))
-            if warnings := [f"WARNING: {registers.describe_unknown(bar)}." for bar in bars if bar not in registers]:
+            dialogue.print_lines(format_table(movement_rows(office, quantities), "<<>"))
+            if warnings := unknown_bar_warnings(registers, bars):
                 dialogue.print_lines(warnings)
                 dialogue.confirm("Record this delivery")
             if dry_run:
@@ -78,7 +78,7 @@ def deliver(delivery: Path, venue: Path, *, again: bool, dry_run: bool, yes: boo
         try_publish(venue, **network, subject="deliveries", if_unreached=if_unreached)
 
 
-def _read_quantities(
+def read_quantities(
     office: OfficeState, registers: BarNames, data: bytes, dialogue: ImportDialogue
 ) -> dict[tuple[str, int], int]:
     catalogue = office.views.catalogue.current()
@@ -97,12 +97,27 @@ def _enrolled_bars(office: OfficeState) -> list[str]:
     return [device.name for device in office.views.devices.all() if device.roles & SELLING]
 
 
-def _describe_movements(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> list[str]:
+def unknown_bar_warnings(registers: BarNames, bars: Iterable[str]) -> list[str]:
+    return [f"WARNING: {registers.describe_unknown(bar)}." for bar in bars if bar not in registers]
+
+
+def movement_rows(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> Sequence[Sequence[str]]:
+    """Return the table of a delivery, starting with its headings."""
     delivered, rows = office.views.stock.delivered(), [("Bar", "Product", "Before", "Change", "Total delivered")]
     for (bar, product), quantity in quantities.items():
         before, name = delivered.get((folded_name(bar), product), 0), product_name(office.views.catalogue, product)
         rows.append((bar, name, str(before), f"{quantity:+}", str(before + quantity)))
-    return format_table(rows, "<<>")
+    return rows
+
+
+def delivered_rows(office: OfficeState) -> list[tuple[str, str, str]]:
+    """Return each bar, product and total quantity delivered."""
+    bars = office.views.stock.bar_names(_enrolled_bars(office))
+    delivered = {
+        (bars[bar], product_name(office.views.catalogue, product)): quantity
+        for (bar, product), quantity in office.views.stock.delivered().items()
+    }
+    return [(bar, product, str(quantity)) for (bar, product), quantity in sorted(delivered.items())]
 
 
 @stock.command()
@@ -113,14 +128,8 @@ def show(venue: Path) -> None:
     For the remaining stock, use 'tapmesh settlement stock'.
     """
     with exit_on_error():
-        office = trio.run(load_office, venue)
-    bars = office.views.stock.bar_names(_enrolled_bars(office))
-    delivered = {
-        (bars[bar], product_name(office.views.catalogue, product)): quantity
-        for (bar, product), quantity in office.views.stock.delivered().items()
-    }
-    if not delivered:
+        rows = delivered_rows(trio.run(load_office, venue))
+    if not rows:
         echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
         return
-    rows = [(bar, product, str(quantity)) for (bar, product), quantity in sorted(delivered.items())]
     echo_lines(format_table([("Bar", "Product", "Delivered"), *rows], "<<>"))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -26,34 +25,28 @@ from mesh.commands.revoke import retire_command, revoke_command, rotate_command
 from mesh.commands.seller import describe_seller, seller_changes, seller_options
 from mesh.commands.table import format_table
 from mesh.commands.vouchers import vouchers
-from mesh.core.access_code import parse_page_address
-from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
-from mesh.core.currencies import known_currency
-from mesh.core.currency import Currency
+from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
-from mesh.entries.rules import RULES_LATEST, RULES_REISSUE_CODE
+from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.office.settings import SettingsChange, change_settings, new_event_fields
 from mesh.shell.office.venue import (
     accept_response,
-    allow_small_chips,
     build_bootstrap,
     create_venue,
-    edit_document,
     enrol,
     repeat_response,
-    upgrade_rules,
 )
 from mesh.shell.service.notice_text import roles_text
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, FiscalCountry
+from mesh.views.config.automerge_document import NO_FISCAL, FiscalCountry
 from mesh.views.config.document import VenueConfig
-from mesh.views.config.override_pin import new_override_pin
 from mesh.views.membership.chip_keys import KeySettings
 
 _ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
@@ -65,10 +58,6 @@ _ROLES = click.option(
     type=click.Choice([role.value for role in Role]),
     help="Role to grant; repeatable.",
 )
-
-
-class ZeroCap(LocalError):
-    """The per-tap cap is zero, which would decline every sale."""
 
 
 class BadEnrolmentOptions(LocalError):
@@ -123,19 +112,14 @@ def init(
     and keep it secret: you need it to enrol and revoke devices, and anyone who has a copy can do the same.
     """
     with exit_on_error():
-        money, zones = known_currency(currency), _zone_names(zones)
-        cap_minor = _parse_cap(money, cap)
-        increment = default_increment(money) if rounding is None else parse_increment(rounding, money)
-        fields = ConfigFields(
-            name, money.code, money.exponent, zones, cap_minor, b"", b"", cash_rounding_minor=increment
-        )
+        fields = new_event_fields(name, currency, zones, cap, rounding)
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
         config = read_config(directory)
     remember_venue(directory)
     echo(f"Created the event {name!r} in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
-    echo(f"Per-tap cap: {money.format(cap_minor)}. Zones: {', '.join(sorted(set(zones)))}.")
+    echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}. Zones: {', '.join(sorted(config.zones))}.")
     echo_lines(_rounding_lines(config))
     echo_lines(chip_limit_lines(config))
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
@@ -325,43 +309,25 @@ def edit(  # noqa: PLR0913  (one for each option)
     Distribute the change with 'tapmesh venue publish', or by file with 'tapmesh venue starter'.
     """
     with exit_on_error():
-        details = seller_changes(seller, read_config(venue)) if set(seller.values()) != {None} else {}
-        if guest_page is not None:
-            details |= _guest_page_change(guest_page, read_config(venue))
-        if allow_ntag:
-            trio.run(allow_small_chips, venue)
-        if newest_rules:
-            trio.run(upgrade_rules, venue)
-        pin, stored_pin = ("", None) if reissue_code is None else _override_pin(read_config(venue), on=reissue_code)
-        cap_minor = increment = confirm_minor = None
-        # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
-        if {cap, rounding, fiscal, large_top_up} != {None}:
-            config = read_config(venue)
-            cap_minor = None if cap is None else _parse_cap(config.currency, cap)
-            increment = None if rounding is None else parse_increment(rounding, config.currency)
-            if increment == config.cash_rounding_minor:
-                increment = None
-            confirm_minor = None if large_top_up is None else config.currency.parse(large_top_up)
-            if confirm_minor == config.confirm_top_up_minor:
-                confirm_minor = None
-            if fiscal == (NO_FISCAL if config.fiscal is None else config.fiscal.value):
-                fiscal = None  # Unchanged. This also avoids adding the field to venues that do not need it.
-        change = ConfigEdit(
-            per_tap_cap_minor=cap_minor,
-            zones_added=_zone_names(added),
-            zones_removed=_zone_names(removed),
-            courier_zones=tuple((plain_name(zone), minutes) for zone, minutes in courier_zones),
+        change = SettingsChange(
+            cap=cap,
+            rounding=rounding,
+            large_top_up=large_top_up,
+            added_zones=added,
+            removed_zones=removed,
+            courier_zones=courier_zones,
             fiscal=fiscal,
-            cash_rounding_minor=increment,
-            confirm_top_up_minor=confirm_minor,
-            override_pin=stored_pin,
-            **details,
+            guest_page=guest_page,
+            reissue_code=reissue_code,
+            allow_ntag=allow_ntag,
+            newest_rules=newest_rules,
+            seller=seller_changes(seller, read_config(venue)) if set(seller.values()) != {None} else {},
         )
-        config = trio.run(partial(edit_document, venue, change))
-    _print_configuration(config)
-    if pin:
+        result = trio.run(change_settings, venue, change)
+    _print_configuration(result.config)
+    if pin := result.pin:
         echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
-    if allow_ntag or newest_rules or change != ConfigEdit():
+    if result.has_changed:
         echo_lines(["", f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}"])
 
 
@@ -387,35 +353,6 @@ def show(venue: Path) -> None:
             status = f"REVOKED (revocation {number})"
         rows.append((certificate.name, roles_text(certificate), certificate.fingerprint, status))
     echo_lines(["", *format_table(rows)])
-
-
-def _parse_cap(currency: Currency, text: str) -> int:
-    cap_minor = currency.parse(text)
-    if cap_minor == 0:
-        raise ZeroCap(f"--per-tap-cap {text} would decline every sale; nothing was changed. Use an amount above zero")
-    return cap_minor
-
-
-def _guest_page_change(typed: str, config: VenueConfig) -> dict[str, str]:
-    address = parse_page_address(typed) if typed else ""
-    return {} if address == (config.guest_page or "") else {"guest_page": address}
-
-
-def _override_pin(config: VenueConfig, *, on: bool) -> tuple[str, bytes | None]:
-    """Return a new manager's PIN or "", and the value for the configuration or None to leave it."""
-    if not on:
-        return "", b"" if config.reissue_needs_code else None
-    if not config.has_access_codes:
-        raise LocalError("this event has no access codes, because an older version created it. Nothing was changed")
-    if config.rules < RULES_REISSUE_CODE:
-        raise LocalError(
-            "older tills would not ask for the code: update them, and add --newest-rules. Nothing was changed"
-        )
-    return new_override_pin(secrets.token_bytes)
-
-
-def _zone_names(names: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(map(plain_name, names))
 
 
 def _rounding_lines(config: VenueConfig) -> list[str]:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, TypeAlias
 
 from mesh.core.text import format_count
 from mesh.dashboard import sections
@@ -19,6 +19,8 @@ from mesh.views.night.faults import FAULT_CODES
 from mesh.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
 from mesh.views.night.report import NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
+
+Remedy: TypeAlias = Callable[[Problem], Content]
 
 PROBLEM_ROWS_MAX: Final = 8
 """About one screen. Beyond that, problems of one kind are folded under the worst of them."""
@@ -32,9 +34,10 @@ _SIGNS: Final = {
 }
 
 
-def render_page(report: NightReport) -> str:
+def render_page(report: NightReport, remedy: Remedy = lambda problem: problem.remedy) -> str:
+    """`remedy` renders a problem's remedy; the office adds its buttons there."""
     zones = group_by_zone(report)
-    urgent = _problems(report), sections.cases(report), sections.backlogs(report)
+    urgent = _problems(report, remedy), sections.cases(report), sections.backlogs(report)
     first = *urgent, sections.devices(report, zones), sections.losses(report)
     second = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
     main = tag("main", _money(report), tag("div.column", first, sections.drawers(report)), tag("div.column", second))
@@ -107,9 +110,12 @@ def _sources(report: NightReport) -> str:
     return " + ".join((text, *(f"{amount(report, minor)} {label}" for label, minor in others if minor)))
 
 
-def _problems(report: NightReport) -> Markup:
+def _problems(report: NightReport, remedy: Remedy) -> Markup:
     groups = _group_problems(report.problems)
-    items = [tag(f"li.{group[0].severity}", _problem(report, group[0]), _folded(report, group[1:])) for group in groups]
+    items = [
+        tag(f"li.{group[0].severity}", _problem(report, group[0], remedy), _folded(report, group[1:], remedy))
+        for group in groups
+    ]
     if not items:
         return sections.section("problems", "Problems", sections.note("None reported."))
     return sections.section(
@@ -131,9 +137,9 @@ def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
     return list(groups.values())
 
 
-def _problem(report: NightReport, problem: Problem) -> Content:
+def _problem(report: NightReport, problem: Problem, remedy: Remedy) -> Content:
     value = tag("data", amount(report, problem.amount_minor)) if problem.amount_minor else None
-    return tag("p.cause", _emphasise(problem.subject, problem.text)), tag("p.remedy", problem.remedy), value
+    return tag("p.cause", _emphasise(problem.subject, problem.text)), tag("p.remedy", remedy(problem)), value
 
 
 def _emphasise(subject: str, text: str) -> Content:
@@ -141,10 +147,10 @@ def _emphasise(subject: str, text: str) -> Content:
     return text if found is None else (text[: found.start()], tag("b", found[0]), text[found.end() :])
 
 
-def _folded(report: NightReport, problems: Sequence[Problem]) -> Markup | None:
+def _folded(report: NightReport, problems: Sequence[Problem], remedy: Remedy) -> Markup | None:
     if not problems:
         return None
     summary = f"{len(problems):,} more like this: {name_list([problem.subject for problem in problems])}"
-    items = (tag("li", _problem(report, problem)) for problem in problems[: sections.ROWS_MAX])
+    items = (tag("li", _problem(report, problem, remedy)) for problem in problems[: sections.ROWS_MAX])
     identifier = f"more-{problems[0].severity}-{problems[0].code}"
     return tag("details", tag("summary", summary), tag("ol", items), sections.omitted(problems), id=identifier)

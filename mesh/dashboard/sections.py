@@ -126,7 +126,7 @@ def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
         )
         return (
             tag(f"span.lamp.{lamp(device)}", device.name),
-            (_device_state(report, device, lags.get(device.serial, 0)), action),
+            (device_state(report, device, lags.get(device.serial, 0)), action),
             amount(report, device.money.unsettled_minor),
         )
 
@@ -139,7 +139,7 @@ def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
     return section("devices", f"Bars and tills, {report.currency}", tables or note("No bars or tills yet."))
 
 
-def _device_state(report: NightReport, device: SellingDevice, lag_entries: int) -> str:
+def device_state(report: NightReport, device: SellingDevice, lag_entries: int = 0) -> str:
     presence, parts = device.presence, [device.state.replace("_", " ").capitalize()]
     if device.closed_ms is not None and device.state is DeviceState.CLOSED:
         parts[0] += f" at {clock(report, device.closed_ms)}"

@@ -33,7 +33,7 @@ from mesh.shell.system.output import Output
     "--fiscal", is_flag=True, help="Run the fiscal demo instead: French tax reporting through a day-long outage."
 )
 @click.option("--keyed", is_flag=True, help="Use keyed wristbands, so that the clone is declined at its first tap.")
-@click.option("--watch", is_flag=True, help="Keep the venue running with its live dashboard, until Ctrl-C.")
+@click.option("--watch", is_flag=True, help="Keep the venue running with its dashboard and office, until Ctrl-C.")
 @click.option("--verbose", "-v", is_flag=True, help="Also show each process's log; on a terminal, as live panels.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @click.option(

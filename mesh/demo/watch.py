@@ -1,4 +1,4 @@
-"""`tapmesh demo --watch`: the clone demo's venue with its dashboard, repeating one story until it is stopped.
+"""`tapmesh demo --watch`: the clone demo's venue with its dashboard and office, repeating one story until stopped.
 
 The dashboard runs beside the gateway in the north. The south's logs reach it by courier alone.
 """
@@ -48,11 +48,22 @@ async def _play(seed: int, stage: Stage, output: Output) -> None:
         address = (await dashboard.expect(event("ready"), "it is ready")).fields["address"]
         output.emit("dashboard", None, address=address, directory=str(venue.gateway))
         stage.act(f"Open the dashboard: {address}")
+        office = await children.start(
+            "Office", "office", *_office_options(demo), *north, "--port", "0", "--join-port", "0", "--json"
+        )
+        office_address = (await office.expect(event("ready"), "it is ready")).fields["address"]
+        output.emit("office", None, address=office_address)
+        stage.act(f"Open the office: {office_address}")
         stage.narrate(f"For the same report as text, run: tapmesh night {venue.gateway}")
         for number in itertools.count(1):
             await _Round(demo, courier, north, output, number).play()
             children.discard_output()
             stage.act(f"The demo repeats until Ctrl-C. Dashboard: {address}")
+            stage.act(f"Office: {office_address}")
+
+
+def _office_options(demo: CloneDemo) -> tuple[str, ...]:
+    return "--venue", str(demo.event.directory / "venue"), "--interface", LOOPBACK
 
 
 async def _north_only_options(demo: CloneDemo) -> list[str]:
@@ -109,7 +120,7 @@ class _Round:
         venue = self.demo.event
         for case in json.loads(await run("cases", "list", "--dir", str(venue.gateway), "--json"))["cases"]:
             if case["resolution"] is None:
-                options = ("--venue", str(venue.directory / "venue"), "--interface", LOOPBACK, *self.north)
+                options = (*_office_options(self.demo), *self.north)
                 await run("cases", "resolve", case["id"], "credit", "--keep", "Bar A", *options)
                 self.demo.stage.narrate("A manager resolves the previous case, and credits the guest.")
 

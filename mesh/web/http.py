@@ -133,6 +133,7 @@ async def _serve_one(
     except (TooLarge, Overloaded) as error:
         if isinstance(error, TooLarge):
             refusal = refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, str(error))
+            refusal = replace(refusal, headers={**refusal.headers, "connection": "close"})
         else:
             refusal = refuse(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
             refusal = replace(refusal, headers={**refusal.headers, **_OVERLOAD_HEADERS})

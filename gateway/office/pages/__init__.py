@@ -3,9 +3,22 @@
 from typing import Final
 
 from gateway.office.handlers import Routes
-from gateway.office.pages import cases, closing, exports, overview, payouts, sales, traders
+from gateway.office.pages import (
+    cases,
+    closing,
+    devices,
+    exports,
+    lists,
+    overview,
+    payouts,
+    sales,
+    settings,
+    setup,
+    traders,
+)
 
-MODULES: Final = (overview, sales, cases, closing, payouts, traders, exports)
+MODULES: Final = (setup, overview, sales, cases, lists, devices, settings, closing, payouts, traders, exports)
+
 ROUTES: Final = Routes()
 for _module in MODULES:
     ROUTES.include(_module.routes)

@@ -6,12 +6,14 @@ do as much as is possible now, and are called again after the office has synced.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 from typing import Any
+
+import trio
 
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import DeviceCertificate
@@ -85,7 +87,8 @@ class RolloutStep:
     is_complete: bool
 
 
-def key_status(manager: Device, authority: Authority) -> KeyStatus:
+def key_status(manager: Device, authority: Authority, also_revoked: Iterable[int] = ()) -> KeyStatus:
+    """`also_revoked` has the serials of devices whose revocation is being previewed."""
     views = manager.views
     settings, zones = KeySettings.of(views.venue.document()), locate_devices(views, {})
 
@@ -101,6 +104,7 @@ def key_status(manager: Device, authority: Authority) -> KeyStatus:
 
     holders = (KeyHolder(one, zones.get(one.serial), readiness(one)) for one in key_recipients(manager, authority))
     serials = {*views.trust.revocations.serials(), *(statement.serial for statement in authority.revocations())}
+    serials.update(also_revoked)
     revoked = sorted((one for one in views.devices.all() if one.serial in serials), key=lambda one: one.name)
     sent = {device: frozenset(sent_keys(views.chip_keys, settings, device.serial)) for device in revoked}
     return KeyStatus(settings, tuple(holders), {device: numbers for device, numbers in sent.items() if numbers})
@@ -109,6 +113,21 @@ def key_status(manager: Device, authority: Authority) -> KeyStatus:
 async def read_key_status(venue: Path) -> KeyStatus:
     async with _open_office(venue) as (manager, authority, _):
         return key_status(manager, authority)
+
+
+def roll_out(venue: Path, advance: Callable[[], Awaitable[RolloutStep]], sync: Callable[[], bool]) -> RolloutStep:
+    """Sync and advance in turns, until the change is complete and published or has to wait for devices.
+
+    Call it outside trio. `sync` returns True if it reached a device.
+    """
+    is_connected = bool(trio.run(read_key_status, venue).holders) and sync()
+    step = trio.run(advance)
+    while step.has_changed and is_connected:
+        is_connected = sync()
+        if step.is_complete:
+            break
+        step = trio.run(advance)
+    return step
 
 
 async def turn_on(venue: Path, *, keyed_only: bool | None = None, in_bulk: bool | None = None) -> RolloutStep:

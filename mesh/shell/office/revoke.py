@@ -123,6 +123,8 @@ class RevocationPreview:
     """False if the statement in force already has this cutoff."""
     doubted_runs: tuple[bytes, ...] = ()
     """The payout runs with released payouts that the cutoff would put in doubt."""
+    keys: KeyStatus | None = None
+    """From :func:`preview_revocation`: the state of the wristband keys afterwards, if the device was sent any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,7 +188,9 @@ async def preview_revocation(venue: Path, name: str, request: CutoffRequest) -> 
         recover_registry(venue, device)
         certificate = resolve_device(authority, venue, name, request)
         _require_not_own_manager(device.certificate, certificate)
-        return await _preview(device, certificate, request, _known_revocations(authority, device))
+        preview = await _preview(device, certificate, request, _known_revocations(authority, device))
+        keys = key_status(device, authority, also_revoked=[certificate.serial])
+        return replace(preview, keys=keys if certificate in keys.revoked else None)
 
 
 async def read_device_record(venue: Path, name: str) -> DeviceRecord:

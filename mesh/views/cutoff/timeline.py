@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -9,7 +10,7 @@ from mesh.core.kinds import Kind
 from mesh.entries.card_refund import RefundState, decode_card_refund
 from mesh.errors import PeerError
 from mesh.views.cutoff.history import CLOCK_TOLERANCE_MS, DeviceHistory, HistoryEntry, LogHistory
-from mesh.views.cutoff.plan import CutoffPosition
+from mesh.views.cutoff.plan import CutoffPosition, CutoffPreset
 
 _PREFIX_DIGITS: Final = 12
 
@@ -28,6 +29,14 @@ class TimelineRow:
     @property
     def is_backdated(self) -> bool:
         return self.entry.time_ms < self.time_ms - CLOCK_TOLERANCE_MS
+
+
+def cutoff_before(rows: Sequence[TimelineRow], time_ms: int) -> CutoffPosition | CutoffPreset | None:
+    """Return the cutoff that keeps the entries before a time, or None if their order is in doubt."""
+    earlier = rows[: sum(row.time_ms < time_ms for row in rows)]
+    if any(row.is_backdated or row.is_forked or row.is_unlinked for row in earlier):
+        return None
+    return earlier[-1].position if earlier else CutoffPreset.NONE
 
 
 def build_timeline(history: DeviceHistory) -> list[TimelineRow]:

@@ -1,0 +1,32 @@
+"""Messages are shared with the commands. Where one names a command or an option, pages name their own control."""
+
+from __future__ import annotations
+
+from typing import Final
+
+PAGE_WORDING: Final = {
+    "To accept them later, sync with 'tapmesh venue publish' and move the cutoff. '--cut held' accepts all of them,": (
+        "To accept them later, change the cutoff on the Devices page. Keeping everything accepts all of them,"
+    ),
+    "Sync with 'tapmesh venue publish', then repeat this command with --cut held": (
+        "Wait until the office has synced, then change the cutoff to keep everything"
+    ),
+    "Sync with 'tapmesh venue publish', then repeat this command with the same --cut": (
+        "Wait until the office has synced, then try again"
+    ),
+    "Start them, sync this office with them ('tapmesh venue publish'), then": "Start them on this network, then",
+    "run 'tapmesh venue retire'": "retire it on the Devices page",
+    "Then repeat this command": "Then try again",
+    "see 'tapmesh cases list'": "see the Cases page",
+    " ('tapmesh venue limits --copy-cap')": "",
+    " For likely figures, run 'tapmesh plan'.": "",
+    "and add --newest-rules": "and switch to the newest accounting rules",
+    " with 'tapmesh stock deliver'": " as a delivery",
+    ": see 'tapmesh catalogue publish --help'": "",
+}
+
+
+def reword(text: str) -> str:
+    for command, control in PAGE_WORDING.items():
+        text = text.replace(command, control)
+    return text

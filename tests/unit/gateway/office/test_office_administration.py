@@ -1,0 +1,137 @@
+"""Creating an event, and its lists, devices and settings. Commands check what the pages did."""
+
+import io
+import json
+import re
+import tarfile
+
+import pytest
+import trio
+from click.testing import CliRunner
+
+from gateway.office.pages.overview import render_remedy
+from mesh.cli import main
+from mesh.shell.office.settings import new_event_fields
+from mesh.shell.office.venue import create_venue
+from mesh.views.night.remedies import Remedies
+from mesh.views.night.report import Problem, Severity
+from mesh.web.markup import render
+from tests.support.office import running_office
+
+
+def tapmesh(venue, *words):
+    result = CliRunner().invoke(main, [*map(str, words), "--venue", str(venue)])
+    assert result.exit_code == 0, result.output
+    return " ".join(result.output.split())
+
+
+@pytest.fixture
+def venue(tmp_path):
+    trio.run(create_venue, tmp_path / "event", "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))
+    return tmp_path / "event"
+
+
+@pytest.fixture
+def browser(venue):
+    with running_office(venue) as signed_in:
+        yield signed_in
+
+
+def enrol(venue, name, role="reader"):
+    tapmesh(venue, "venue", "enrol", name, "--role", role, "--device", venue.with_name(name))
+
+
+def test_new_event_insists_on_a_backup_that_restores(tmp_path):
+    venue = tmp_path / "event"
+    with running_office(venue) as browser:
+        refused = browser.submit(browser.get("/devices"), "/create", name="<Lake>", cap="0")
+        assert "would decline every sale" in refused.text and refused.fields("/create")["name"] == ["<Lake>"]
+        assert browser.submit(refused, "/create", cap="40").url.path == "/backup"
+    with running_office(venue) as browser:
+        page = browser.get("/lists")
+        assert browser.post("/devices/add", page.fields("/backup/confirm")).url.path == "/backup"
+        assert "Download the backup first" in browser.submit(page, "/backup/confirm", stored="on").text
+        backup = browser.submit(page, "/backup/download").body
+        assert browser.submit(browser.get("/"), "/backup/confirm", stored="on").url.path == "/lists"
+        assert "<Lake>" not in browser.get("/").html
+    with tarfile.open(fileobj=io.BytesIO(backup)) as archive:
+        archive.extraction_filter = lambda member, path: member
+        archive.extractall(tmp_path / "restored")
+    shown = tapmesh(tmp_path / "restored/event", "venue", "show")
+    assert "restored from a backup" in shown and "Event: <Lake> Per-tap cap: EUR 40.00" in shown
+
+
+def test_stale_price_preview_is_shown_again_instead_of_applied(browser, venue, tmp_path):
+    preview = browser.submit(browser.get("/lists"), "/lists/prices", list=b"product;price\n<b>Beer;65,00\n")
+    assert "new: <b>Beer, EUR 65.00" in preview.text
+    (tmp_path / "prices.csv").write_text("product,price\n<b>Beer,6.50\n")
+    tapmesh(venue, "catalogue", "publish", tmp_path / "prices.csv")
+    again = browser.confirm(preview)
+    assert "facts have changed" in again.text and "WARNING" in again.text
+    assert "EUR 6.50" in tapmesh(venue, "catalogue", "show")
+    assert "<b>Beer EUR 65.00" in browser.confirm(again).text
+    assert "EUR 65.00" in tapmesh(venue, "catalogue", "show")
+
+
+def test_staff_and_stock_are_recorded_once(browser, venue):
+    page = browser.get("/lists")
+    assert "limit is 262,144" in browser.submit(page, "/lists/staff", list=b"name\n" * 60_000).text
+    assert re.search(r"Anna \d{4}", browser.confirm(browser.submit(page, "/lists/staff", list=b"name\nAnna\n")).text)
+    browser.confirm(browser.submit(page, "/lists/prices", list=b"product,price\nBeer,5\n"))
+    preview = browser.submit(page, "/lists/stock", list=b"bar,product,number\nBar A,Beer,48\n", again="on")
+    assert "WARNING" in preview.text
+    browser.confirm(preview)
+    assert "Bar A Beer 48" in browser.confirm(preview).text
+    assert tapmesh(venue, "stock", "show").endswith("Bar A Beer 48")
+
+
+def test_limits_show_the_exposure_of_the_command_and_keep_a_newer_change(browser, venue):
+    page = browser.get("/settings")
+    tapmesh(venue, "venue", "limits", "--taps", "7")
+    assert "whole number" in browser.submit(page, "/settings/limits", periods="two").text
+    preview = browser.submit(page, "/settings/limits", ceiling="80", velocity="5/2m")
+    saved = browser.confirm(preview)
+    assert saved.fields("/settings/limits")["taps"] == ["7"]
+    assert "EUR 80.00 --ceiling" in tapmesh(venue, "venue", "limits")
+    exposure = json.loads(tapmesh(venue, "exposure", "--zone", "north=10", "--json"))
+    for amount_minor in (exposure["exposure_minor"], exposure["stolen"]["total_minor"]):
+        assert all(f"EUR {amount_minor / 100:.2f}" in shown.text for shown in (preview, saved))
+
+
+def test_other_settings_reach_the_configuration(browser, venue):
+    page = browser.get("/settings")
+    browser.submit(page, "/settings/venue", guest_page="https://guests.example.org", rounding="0.05")
+    browser.submit(page, "/settings/zones", zone="forest", minutes="20")
+    assert re.search(r"PIN.*: \d+", browser.submit(page, "/settings/reissue", on="on").text)
+    assert "Keyed wristbands: on" in browser.submit(page, "/settings/keys", step="on").text
+    shown = tapmesh(venue, "venue", "show")
+    for line in ("guests.example.org", "EUR 0.05", "forest, at least every 20", "needs its access", "wristbands: on"):
+        assert line in shown
+
+
+def test_devices_are_retired_and_revoked_after_a_preview(browser, venue):
+    browser.submit(browser.get("/settings"), "/settings/keys", step="on")
+    enrol(venue, "Bar A")
+    enrol(venue, "Bar B")
+    links = browser.wait_for("/devices", "Bar B").links
+    first, second = (browser.get(link) for link in links if link.startswith("/devices/remove"))
+    assert "time of the theft" in browser.submit(first, "/devices/revoke", keep="before").text
+    preview = browser.submit(first, "/devices/revoke", keep="before", time="2027-07-10 22:15")
+    assert "rotate the key in Settings" in preview.text and "REVOKED" not in tapmesh(venue, "venue", "show")
+    browser.confirm(preview)
+    browser.confirm(browser.submit(second, "/devices/retire"))
+    assert re.search(r"Bar A reader .* REVOKED .* Bar B reader .* retired", tapmesh(venue, "venue", "show"))
+
+
+@pytest.mark.parametrize(
+    ("remedy", "address"),
+    [
+        (Remedies(()).show_case("3f9a-77c2"), "/cases/show?case=3f9a-77c2"),
+        (Remedies((), observer="manager", directory="/a b").show(2), "/closing?night=2"),
+        (Remedies(()).end_event(2), "/closing?night=2"),
+        ("run at the office: tapmesh night write-off 'A&B' C --night 1", "/closing?night=1&amp;device=A%26B"),
+    ],
+)
+def test_remedy_has_a_button_in_place_of_its_command(remedy, address):
+    html = render(render_remedy(Problem("", Severity.WARNING, "", "", f"If so, {remedy}")))
+    assert f'href="{address}"' in html and "tapmesh" not in html

@@ -1,0 +1,132 @@
+"""The office's access checks, and forms that act once."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx2
+import pytest
+import trio
+
+from gateway.office.form_data import BadForm, parse_form
+from gateway.office.handlers import Action, Done, Download
+from gateway.office.pages import ROUTES
+from gateway.office.server import BODY_BYTES_MAX
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.office.settings import new_event_fields
+from mesh.shell.office.venue import create_venue
+from mesh.shell.system.lock import StoreInUse, lock_directory, share_directory
+from tests.support.office import WAIT_S_MAX, running_office
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory):
+    venue = tmp_path_factory.mktemp("office") / "event"
+    trio.run(create_venue, venue, "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))
+    with running_office(venue) as signed_in:
+        yield signed_in
+
+
+@pytest.fixture
+def runs(monkeypatch):
+    """The submissions that reach the handler of /test."""
+    seen = []
+    monkeypatch.setitem(ROUTES.actions, "/test", Action("Testing", lambda form: seen.append(form) or Done("Ran.")))
+    return seen
+
+
+def fresh_form(browser):
+    return {"_token": browser.get("/lists").fields("/publish")["_token"]}
+
+
+def test_pages_need_the_token(browser, runs):
+    with httpx2.Client(base_url=browser.origin, headers={"origin": browser.origin}, trust_env=False) as stranger:
+        assert stranger.post("/sign-in", data={"token": "wrong"}).status_code == 403
+        for path in (*ROUTES.pages, "/job"):
+            response = stranger.get(path)
+            assert (response.status_code, "Riverside" in response.text) == (403, False)
+        assert stranger.post("/test", data=fresh_form(browser)).status_code == 403
+    assert runs == []
+
+
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        ({"host": "office.example"}, 421),
+        ({"origin": "http://127.0.0.1:1"}, 403),
+        ({"origin": "null"}, 403),
+        ({"sec-fetch-site": "same-site"}, 403),
+    ],
+)
+def test_requests_from_other_sites_are_refused(browser, runs, headers, status):
+    assert browser.http.get("/lists", headers=headers).status_code == status
+    assert browser.http.post("/test", data=fresh_form(browser), headers=headers).status_code == status
+    assert runs == []
+
+
+@pytest.mark.parametrize("token", ["", "nonce.00", "ü.ü"])
+def test_every_form_needs_its_csrf_token(browser, token):
+    assert {browser.post(path, {"_token": token}).status for path in (*ROUTES.actions, "/confirm")} == {403}
+
+
+def test_content_security_policy_allows_only_own_files(browser):
+    policy = browser.get("/").headers["content-security-policy"]
+    assert "default-src 'none'" in policy and "form-action 'self'" in policy and "unsafe" not in policy
+
+
+def test_form_submitted_concurrently_acts_once(browser, runs):
+    form = fresh_form(browser)
+    with ThreadPoolExecutor(4) as pool:
+        results = list(pool.map(lambda _: browser.post("/test", form), range(4)))
+    assert len(runs) == 1 and all("Ran." in result.text for result in results)
+    browser.post("/test", fresh_form(browser))
+    assert len(runs) == 2
+
+
+def test_form_stays_used_after_its_result_is_forgotten(browser, runs, monkeypatch):
+    monkeypatch.setattr("gateway.office.jobs.JOBS_KEPT_MAX", 0)
+    form = fresh_form(browser)
+    browser.post("/test", form)
+    browser.post("/test", fresh_form(browser))
+    assert (browser.post("/test", form).status, len(runs)) == (410, 2)
+
+
+def test_long_job_shows_progress_then_streams_its_file(browser, monkeypatch, tmp_path):
+    (tmp_path / "large").write_bytes(content := bytes(range(256)) * 9000)
+    release = threading.Event()
+
+    def slow(form):
+        form.progress(1, 4)
+        assert release.wait(WAIT_S_MAX)
+        return Download('a "b".zip', "application/zip", tmp_path / "large")
+
+    monkeypatch.setitem(ROUTES.actions, "/test", Action("Archiving", slow))
+    response = browser.http.post("/test", data=fresh_form(browser), headers={"origin": browser.origin})
+    release.set()
+    assert "Archiving" in response.text and "25%" in response.text
+    download = browser.get(response.url)
+    assert download.body == content and download.headers["content-disposition"].endswith("a%20%22b%22.zip")
+
+
+def test_oversized_upload_is_refused(browser, runs):
+    assert browser.post("/test", fresh_form(browser), {"list": ("big", bytes(BODY_BYTES_MAX))}).status == 413
+    assert runs == []
+
+
+def test_multipart_keeps_binary_files_whole():
+    data = b"\r\n--\r\n\r\n" + bytes(range(256)) + b"\r\n"
+    request = httpx2.Request("POST", "http://localhost", data={"name": "Bär"}, files={"list": ("a.xlsx", data)})
+    form = parse_form(request.headers["content-type"], request.read())
+    assert (form.fields, form.files) == ({"name": ["Bär"]}, {"list": data})
+    with pytest.raises(BadForm):
+        parse_form(request.headers["content-type"], request.read()[:-20])
+
+
+def test_second_office_is_refused(browser):
+    with pytest.raises(StoreInUse, match="already running"), share_directory(browser.office.venue / MANAGER_DIRECTORY):
+        pass
+
+
+def test_sync_steps_aside_for_a_command_and_says_so(browser):
+    browser.wait_for("/sync", "No device is connected")
+    with lock_directory(browser.office.venue / MANAGER_DIRECTORY):
+        assert "Never synced" in browser.wait_for("/", "Sync is paused").text
