@@ -67,7 +67,7 @@ def main() -> None:
                 still.page.picture(OUTPUT / name)
             assert (OUTPUT / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
         picture_guest_page(browser, Path(place), OUTPUT / "guest-page.png")
-        picture_dashboard(browser, OUTPUT / "dashboard.png")
+        picture_demo(browser, OUTPUT / "dashboard.png", OUTPUT / "office.png")
 
 
 def picture_guest_page(browser: Chromium, directory: Path, path: Path) -> None:
@@ -77,11 +77,12 @@ def picture_guest_page(browser: Chromium, directory: Path, path: Path) -> None:
         page.picture(path)
 
 
-def picture_dashboard(browser: Chromium, path: Path) -> None:
-    """Take the picture in the demo's second round, when the south is silent and the first clone has been caught."""
+def picture_demo(browser: Chromium, path: Path, office_path: Path) -> None:
+    """Take the pictures in the demo's second round, when the south is silent and the first clone has been caught."""
     with Program("mesh.cli:main", "demo", "--watch", "--json") as demo:
         try:
             page = browser.open(demo.until("dashboard")["address"], 1280, 740)
+            office_address = demo.until("office")["address"]
             page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
             page.call("Emulation.setScrollbarsHidden", hidden=True)
             page.call("Page.bringToFront")
@@ -89,10 +90,16 @@ def picture_dashboard(browser: Chromium, path: Path) -> None:
                 pass
             page.until("document.querySelector('.case') && document.querySelectorAll('.map .silent').length === 2")
             page.picture(path)
+            page.navigate(office_address)
+            page.until("document.querySelector('#report .case') && document.querySelector('nav')")
+            page.navigate(office_address.partition("#")[0] + "sales")
+            page.until("document.querySelector('.chart') && document.readyState === 'complete'")
+            page.picture(office_path)
         finally:
             demo.process.send_signal(signal.SIGINT)
             demo.wait()
-    assert path.stat().st_size <= DASHBOARD_BYTES_MAX, f"{path.name} is too large for a README"
+    for picture in (path, office_path):
+        assert picture.stat().st_size <= DASHBOARD_BYTES_MAX, f"{picture.name} is too large for a README"
 
 
 if __name__ == "__main__":

@@ -32,11 +32,15 @@ function showAge() {
   sync.classList.toggle("old", ageS > OLD_S);
 }
 
+function withoutTokens(part) {
+  return part.outerHTML.replace(/name="_token" value="[^"]*"/g, "");
+}
+
 /** Replace a live part, and keep its open details and the keyboard focus. Return false if it is being used. */
 function replacePart(part, fresh) {
   if (!fresh || (part.contains(getSelection().anchorNode) && !getSelection().isCollapsed)) return false;
   for (const details of fresh.querySelectorAll("details[id]")) details.open = element(details.id)?.open ?? details.open;
-  if (part.isEqualNode(fresh)) return true;
+  if (withoutTokens(part) === withoutTokens(fresh)) return true;
   const focused = part.contains(document.activeElement) ? document.activeElement : null;
   if (focused?.matches("input, select, button")) return false;
   const twin = focused && [...fresh.querySelectorAll("a, summary")].find((other) => other.isEqualNode(focused));
@@ -47,9 +51,12 @@ function replacePart(part, fresh) {
 
 async function refresh() {
   const parts = [...document.querySelectorAll("[data-live]")];
-  const response = await fetch(parts.length ? location.href : "/sync", { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const request = new AbortController();
+  setTimeout(() => request.abort(), TIMEOUT_MS);
+  const response = await fetch(parts.length ? location.href : "/sync", { signal: request.signal });
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
   const sync = fresh.getElementById("sync");
+  if (fresh.getElementById("working")) return;
   if (!sync) {
     element("sync-state").textContent = "The office was restarted: open its new address";
   } else if (!parts.length) {

@@ -20,6 +20,7 @@ PAGE_WORDING: Final = {
     "see 'tapmesh cases list'": "see the Cases page",
     " ('tapmesh venue limits --copy-cap')": "",
     " For likely figures, run 'tapmesh plan'.": "",
+    "--per-tap-cap ": "a limit per tap of ",
     "and add --newest-rules": "and switch to the newest accounting rules",
     " with 'tapmesh stock deliver'": " as a delivery",
     ": see 'tapmesh catalogue publish --help'": "",

@@ -97,7 +97,7 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
     ):
         try:
             events = map(parse_event, demo.stdout)
-            dashboard = next(events)
+            dashboard, office = next(events), next(events)
             page = browser.open(dashboard["address"])
             page.call("Page.bringToFront")
             assert any(event == {"event": "caught", "round": rounds} for event in events), demo.stderr.read()
@@ -105,6 +105,8 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
             page.until(f"document.querySelector('#cases').innerText.includes('{state}')")
             page.until("/south.*No connection/.test(document.querySelector('.map').textContent)")
             page.until("/Courier/.test(document.querySelector('.map').textContent)")
+            page.navigate(office["address"])
+            page.until("document.querySelector('nav') && document.querySelector('#report .case')")
         finally:
             os.killpg(demo.pid, signal.SIGINT)
         assert (demo.communicate(timeout=DEMO_S_MAX)[1], demo.returncode) == (b"", 0)

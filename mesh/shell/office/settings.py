@@ -64,9 +64,7 @@ def new_event_fields(name: str, currency: str, zones: Iterable[str], cap: str, r
 def parse_cap(currency: Currency, text: str) -> int:
     cap_minor = currency.parse(text)
     if cap_minor == 0:
-        raise ZeroCap(
-            f"a per-tap cap of {text} would decline every sale; nothing was changed. Use an amount above zero"
-        )
+        raise ZeroCap(f"--per-tap-cap {text} would decline every sale; nothing was changed. Use an amount above zero")
     return cap_minor
 
 

@@ -127,6 +127,12 @@ class Page(Tab):
         for kind, points in (("touchStart", [point]), ("touchEnd", [])):
             self.call("Input.dispatchTouchEvent", type=kind, touchPoints=points)
 
+    def press(self, key: str) -> None:
+        """Press Tab, Enter or a character's key."""
+        code, text = {"Tab": (9, ""), "Enter": (13, "\r"), " ": (32, " ")}.get(key, (0, key))
+        for kind in ("keyDown", "keyUp"):
+            self.call("Input.dispatchKeyEvent", type=kind, key=key, text=text, windowsVirtualKeyCode=code)
+
     def screenshot(self) -> str:
         self.call("Page.bringToFront")  # Background tabs are not painted.
         return self.call("Page.captureScreenshot", format="png")["data"]

@@ -95,6 +95,12 @@ class Firefox(Browser):
     def touch_at(self, x, y):
         self._call("input.performActions", context=self._tab, actions=_tap(x, y))
 
+    def press(self, key):
+        """Press Tab, Enter or a character's key."""
+        value = {"Tab": "\ue004", "Enter": "\ue007"}.get(key, key)
+        steps = [{"type": kind, "value": value} for kind in ("keyDown", "keyUp")]
+        self._call("input.performActions", context=self._tab, actions=[{"type": "key", "id": "keys", "actions": steps}])
+
     def _await(self, promise):
         response = self._call("script.evaluate", expression=promise, target={"context": self._tab}, awaitPromise=True)
         if response["type"] != "success":
