@@ -60,7 +60,8 @@ async function refresh() {
   if (!sync) {
     element("sync-state").textContent = "The office was restarted: open its new address";
   } else if (!parts.length) {
-    element("sync-state").textContent = `${fresh.getElementById("sync-state").textContent} · Reload to update this page`;
+    element("sync-state").textContent =
+      `${fresh.getElementById("sync-state").textContent} · Reload to update this page`;
   } else if (parts.map((part) => replacePart(part, fresh.getElementById(part.id))).every(Boolean)) {
     element("sync").replaceWith(sync);
     ageReceivedMs = Date.now();

@@ -5,7 +5,6 @@ from __future__ import annotations
 import traceback
 from dataclasses import dataclass
 
-from gateway.office.sync import first_error
 from mesh.errors import TapmeshError
 from mesh.shell.system.output import log_to_stderr
 
@@ -19,6 +18,11 @@ class Progress:
 
     def update(self, done: int, total: int) -> None:
         self.done, self.total = done, total
+
+
+def first_error(error: BaseException) -> BaseException:
+    """Unwrap the exception groups that nurseries add."""
+    return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
 
 
 def describe_failure(failure: BaseException) -> str:

@@ -16,8 +16,9 @@ from typing import Final, NoReturn
 import trio
 
 from gateway.office.confirmations import ListConfirmations, list_versions
+from gateway.office.progress import describe_failure
 from mesh.core.kinds import SELLING, Lane, Role
-from mesh.errors import LocalError, TapmeshError
+from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.net.network import Network, NetworkSettings
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
@@ -90,8 +91,8 @@ class BackgroundSync:
                 await self._sync_until_needed()
             except* StoreInUse:
                 pass
-            except* (TapmeshError, OSError) as errors:
-                self.state = f"Sync failed: {first_error(errors)}"
+            except* Exception as errors:  # noqa: BLE001  # Visitors must learn of every failure, including a bug.
+                self.state = f"Sync failed: {describe_failure(errors)}"
                 await trio.sleep(RETRY_S)
             self.state = "Sync is paused while a change or a command is running"
             await self._wait_until_free()
@@ -208,8 +209,3 @@ def _own_heads(device: Device) -> object:
     logs = device.node.frontier.logs
     own = (log_id for log_id in device.own_logs if log_id in logs and logs[log_id].genesis.lane is Lane.CONTROL)
     return {log_id: logs[log_id].heads() for log_id in own}
-
-
-def first_error(error: BaseException) -> BaseException:
-    """Unwrap the exception groups that nurseries add."""
-    return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error

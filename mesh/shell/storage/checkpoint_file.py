@@ -126,7 +126,7 @@ class CheckpointFile:
 
     def _open_writer(self) -> StoreFile:
         if self._writer is None:
-            self._writer = StoreFile(self.path, "FULL", vfs=self._vfs, layout=_LAYOUT)
+            self._writer = StoreFile(self.path, "FULL", vfs=self._vfs, layout=_LAYOUT, is_rebuildable=True)
             self._writer.db.execute("PRAGMA secure_delete=OFF")  # Some builds of SQLite would zero each freed page.
         return self._writer
 

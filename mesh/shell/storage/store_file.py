@@ -17,8 +17,9 @@ import apsw
 
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.tap_delays import timed_commit
-from mesh.shell.system.wal import checkpoint_wal
+from mesh.shell.system.wal import checkpoint_wal, try_checkpoint_wal
 
+BUSY_TIMEOUT_MS: Final = 5_000
 APPLICATION_ID: Final = 0x7461706D  # "tapm"
 SCHEMA_VERSION: Final = 1
 WAL_PAGES_MAX: Final = 4096
@@ -104,8 +105,9 @@ class StoreFile:
         read_only: bool = False,
         passive: bool = False,
         layout: Layout = LOG_LAYOUT,
+        is_rebuildable: bool = False,
     ) -> None:
-        self.path, self._layout = path, layout
+        self.path, self._layout, self._is_rebuildable = path, layout, is_rebuildable
         self._failed = False
         flags = apsw.SQLITE_OPEN_URI | (
             apsw.SQLITE_OPEN_READONLY if read_only else apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
@@ -115,7 +117,7 @@ class StoreFile:
             self.db = apsw.Connection(f"file:{quote(str(path))}?{parameters}", flags=flags, vfs=vfs)
         try:
             with _translate_open_errors(path):
-                self.db.set_busy_timeout(5_000)
+                self.db.set_busy_timeout(BUSY_TIMEOUT_MS)
                 # Closing checkpoints the WAL. Disable that until the format is checked, to leave foreign files intact.
                 self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
                 if not read_only:
@@ -138,7 +140,10 @@ class StoreFile:
         self.db.execute(f"PRAGMA synchronous={synchronous}")
         self.db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
         # A failed commit may have left unsynced pages. Make them durable before anything relies on them.
-        checkpoint_wal(self.db, self.path)
+        if self._is_rebuildable:
+            try_checkpoint_wal(self.db, BUSY_TIMEOUT_MS)
+        else:
+            checkpoint_wal(self.db, self.path)
         with self.transaction():
             if is_new:
                 self.db.execute(self._layout.schema)

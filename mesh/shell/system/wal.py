@@ -33,6 +33,13 @@ def checkpoint_wal(db: apsw.Connection, path: Path) -> None:
     )
 
 
+def try_checkpoint_wal(db: apsw.Connection, busy_timeout_ms: int) -> None:
+    """For a file that can be rebuilt: neither wait for a reader, such as the office's pages, nor warn about it."""
+    db.set_busy_timeout(0)
+    db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+    db.set_busy_timeout(busy_timeout_ms)
+
+
 def _find_readers(path: Path) -> Iterator[str]:
     """Describe the other processes that have the file open, if they are visible to this user."""
     real = path.resolve()

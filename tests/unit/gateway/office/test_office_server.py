@@ -129,4 +129,4 @@ def test_second_office_is_refused(browser):
 def test_sync_steps_aside_for_a_command_and_says_so(browser):
     browser.wait_for("/sync", "No device is connected")
     with lock_directory(browser.office.venue / MANAGER_DIRECTORY):
-        assert "Never synced" in browser.wait_for("/", "Sync is paused").text
+        assert "Not synced since" in browser.wait_for("/", "Sync is paused").text

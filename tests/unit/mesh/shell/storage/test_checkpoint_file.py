@@ -151,3 +151,13 @@ def test_only_the_same_format_is_read(path, monkeypatch, number, program):
         monkeypatch.setattr(checkpoint_file, "CHECKPOINT_FORMAT", number)
     with closing(CheckpointFile(path, program=program)) as file, pytest.raises(CheckpointUnusable, match="another"):
         file.open()
+
+
+def test_writer_opens_without_a_warning_while_a_snapshot_is_kept(path, capsys):
+    with closing(CheckpointFile(path)) as first, closing(CheckpointFile(path, read_only=True)) as snapshot:
+        save(first, {("a", b"key"): b"value"})
+        assert snapshot.open()
+        first.close()
+        with closing(CheckpointFile(path)) as second:
+            assert second.open()
+    assert capsys.readouterr().err == ""
