@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from gateway.traders.bar_nights import BarNightReader
@@ -45,7 +46,7 @@ class Accounts:
         bars = defaultdict[str, list[BarNight]](list)
         for register in reader.registers:
             if names is None or any(self._likely_holder(register, one.number) in names for one in reader.nights):
-                for bar in reader.read(register):
+                for bar in reader.read(register, partial(self._holder, register)):
                     holder = self._holder(register, bar.night)
                     (bars[holder] if holder else self.own_bars).append(bar)
                     if holder is None and bar.figures.lines and (likely := self._likely_holder(register, bar.night)):

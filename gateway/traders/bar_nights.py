@@ -3,32 +3,33 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
 
 from gateway.settlement.accounting.sales_journal import journal_entries
-from gateway.traders.figures import amount_due, compute_figures, night_amounts
+from gateway.traders.cutoff import unfounded_entries
+from gateway.traders.figures import Figures, amount_due, compute_figures, night_amounts
 from gateway.traders.statement import BarNight, CloseReference, LogRange
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
-from mesh.core.kinds import SELLING, Kind, Operation
+from mesh.core.kinds import SELLING, Kind
 from mesh.core.log_flags import stated_night
 from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.entries.night import CloseBody
 from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import decode_sale
-from mesh.entries.tap_body import peek_tap
+from mesh.entries.sale import LineKind, decode_sale
 from mesh.entries.trader import Commission
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.views.night.completeness import measure_nights
 from mesh.views.night.division import DeviceProgress
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.missing_money import doubted_devices, find_missing_on_wristbands
 from mesh.views.night.nights import find_nights
+from mesh.views.night.report import DeviceState
+from mesh.views.night.scope import NightIndex
 from mesh.views.night.wristbands import TapReader, examine_wristbands
 from mesh.views.reports.labels import register_labels
-from mesh.views.sales.journal import CASH_IN_OPERATIONS
 from mesh.views.sales.log_order import money_logs_by_id
 from mesh.views.sales.sale_reader import read_sale
 
@@ -76,14 +77,15 @@ def count_missing(close: CloseBody, night: int, geneses: Mapping[bytes, Genesis]
     return missing
 
 
-def _is_cash_or_card(fields: Fields) -> bool:
-    """Return True for a valid tap or receipt that does not change what the ledger owes its bar."""
-    if fields[KIND] == Kind.TAP:
-        return peek_tap(fields[BODY])[1] in {*CASH_IN_OPERATIONS, Operation.PAYOUT}
-    if fields[KIND] == Kind.SALE:
-        tenders = decode_sale(fields[BODY]).tenders
-        return all(tender.kind in {PaymentMethod.CASH, PaymentMethod.CARD} for tender in tenders)
-    return False
+def _refunds_by_night(entries: Iterable[Fields], nonces: Mapping[bytes, int]) -> Counter[int]:
+    """Sum the goods and tips that were refunded from the sales in `nonces`, by the night of the sale."""
+    refunded = Counter[int]()
+    for fields in entries:
+        is_refund = fields[KIND] == Kind.SALE and read_sale(fields[BODY])[3]
+        if is_refund and (refund := decode_sale(fields[BODY])).about in nonces:
+            lines = (line for line in refund.order.lines if line.kind in {LineKind.GOODS, LineKind.TIP})
+            refunded[nonces[refund.about]] -= sum(line.gross_minor for line in lines)
+    return refunded
 
 
 class BarNightReader:
@@ -96,37 +98,43 @@ class BarNightReader:
         self.nights = find_nights(holdings.views)
         self.registers = [device for device in holdings.views.devices.all() if device.roles & SELLING]
         self.labels = register_labels(self.registers)
+        taps = TapReader(holdings)
+        wristbands = examine_wristbands(holdings, taps)
+        self._unposted = wristbands.unposted
+        missing = find_missing_on_wristbands(holdings, taps, wristbands.with_gaps)
         self._progress = {
             (one.part.device.serial, night.night.number): one
-            for night in measure_nights(holdings, self.nights)
+            for night in measure_nights(holdings, self.nights, (), doubted_devices(missing, NightIndex(self.nights)))
             for one in night.devices
         }
 
-    @cached_property
-    def _unposted(self) -> Mapping[bytes, Mapping[bytes, int]]:
-        return examine_wristbands(self.holdings, TapReader(self.holdings)).unposted
-
-    def read(self, register: DeviceCertificate) -> Iterator[BarNight]:
-        """Yield a register's part of each night that lists it, oldest first."""
+    def read(self, register: DeviceCertificate, holder: Callable[[int], str | None]) -> Iterator[BarNight]:
+        """Yield a register's part of each night that lists it, oldest first. `holder` names its trader in a night."""
         if self._on_progress is not None:
             self._on_progress(self.registers.index(register), len(self.registers))
-        nonces: set[bytes] = set()
+        nonces: dict[bytes, int] = {}
         for night in self.nights:
             if (progress := self._progress.get((register.serial, night.number))) is not None:
-                yield self._read_night(progress, night.number, nonces)
+                yield self._read_night(progress, night.number, nonces, holder)
 
-    def _read_night(self, progress: DeviceProgress, night: int, nonces: set[bytes]) -> BarNight:
-        """`nonces` has the sales of earlier nights, which a restored register may sign again. It is updated."""
+    def _read_night(
+        self, progress: DeviceProgress, night: int, nonces: dict[bytes, int], holder: Callable[[int], str | None]
+    ) -> BarNight:
+        """`nonces` has the night of each earlier sale, which a restored register may sign again. It is updated."""
         register, root = progress.part.device, self.holdings.views.root
-        excerpts, entries, cut_off = list[Excerpt](), list[Fields](), 0
+        excerpts, entries, cut_off, excluded_owed = list[Excerpt](), list[Fields](), 0, 0
         for excerpt in self._excerpts(progress.part.spans):
             posted = list(excerpt.posted(root))
             repeated = [one for one in posted if one[KIND] == Kind.SALE and read_sale(one[BODY])[1] in nonces]
-            unfounded = self._cash_after_cutoff(excerpt, posted)
+            unfounded = list(unfounded_entries(self._after_cutoff(excerpt, posted)))
             excerpts.append(excerpt.without([*repeated, *unfounded]))
             entries += excerpts[-1].posted(root) if repeated or unfounded else posted
             cut_off += len(unfounded)
-        nonces.update(read_sale(fields[BODY])[1] for fields in entries if fields[KIND] == Kind.SALE)
+            if unfounded:
+                excluded_owed += self._figures([excerpt.without(repeated)]).owed_minor
+                excluded_owed -= self._figures(excerpts[-1:]).owed_minor
+        refunded = _refunds_by_night(entries, nonces) if nonces else Counter[int]()
+        nonces.update((read_sale(fields[BODY])[1], night) for fields in entries if fields[KIND] == Kind.SALE)
         return BarNight(
             bar=self.labels[register.serial],
             serial=str(register.serial),
@@ -138,16 +146,21 @@ class BarNightReader:
             figures=compute_figures(entries),
             untrusted_minor=self._untrusted_amount(excerpts),
             cut_off_entries=cut_off,
+            excluded_owed_minor=excluded_owed,
+            is_given_up=progress.state in {DeviceState.WRITTEN_OFF, DeviceState.REVOKED},
+            inherited_refunds_minor=sum(
+                amount for sold_in, amount in refunded.items() if (holder(sold_in) or "") != (holder(night) or "")
+            ),
         )
 
-    def _cash_after_cutoff(self, excerpt: Excerpt, posted: Sequence[Fields]) -> list[Fields]:
-        """Return a revoked register's cash and card transactions after its cutoff. A thief may have made them up."""
+    def _after_cutoff(self, excerpt: Excerpt, posted: Sequence[Fields]) -> list[Fields]:
+        """Return the posted entries that follow a revocation's cutoff."""
         trust = self.holdings.views.trust
         if not trust.is_revoked(excerpt.log_id):
             return []
         rows = (one for entry_id, one in excerpt.rows() if trust.is_cut_off(excerpt.log_id, one[SEQ], entry_id))
         cut_off = {(fields[SEQ], fields[BODY]) for fields in rows}
-        return [fields for fields in posted if (fields[SEQ], fields[BODY]) in cut_off and _is_cash_or_card(fields)]
+        return [fields for fields in posted if (fields[SEQ], fields[BODY]) in cut_off]
 
     def _excerpts(self, spans: Mapping[bytes, range]) -> Iterator[Excerpt]:
         for log_id, genesis in money_logs_by_id(spans, self.holdings.geneses):
@@ -187,5 +200,7 @@ class BarNightReader:
         return self._due(excerpts) - self._due(map(trusted_part, excerpts))
 
     def _due(self, excerpts: Iterable[Excerpt]) -> int:
-        figures = compute_figures(fields for one in excerpts for fields in one.posted(self.holdings.views.root))
-        return amount_due(night_amounts([figures], Commission()))
+        return amount_due(night_amounts([self._figures(excerpts)], Commission()))
+
+    def _figures(self, excerpts: Iterable[Excerpt]) -> Figures:
+        return compute_figures(fields for one in excerpts for fields in one.posted(self.holdings.views.root))

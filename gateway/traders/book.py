@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -104,6 +105,11 @@ class TraderBook:
                 earlier, earlier_holder = periods.pop()
                 periods += [(range(earlier.start, start), earlier_holder), (range(start, nights.stop), holder)]
         return periods
+
+    def concurrent_assignments(self) -> list[Assignment]:
+        """Return the assignments that share a revision, because their offices had not synced."""
+        uses = Counter(one.revision for one in self._assignments)
+        return [one for one in self._assignments if uses[one.revision] > 1]
 
     def next_revision(self) -> int:
         return self._assignments[-1].revision + 1 if self._assignments else 1

@@ -181,6 +181,7 @@ def pay(name: str, amount: str, when: datetime | None, *, received: bool, again:
         described = text.payment_text(payment, office.config.currency)
         if is_new:
             echo(f"Recorded {described}.")
+            echo_lines(text.payment_warnings(office.book, payment, office.config.currency))
             echo(f"To undo this, run: tapmesh traders cancel-payment {payment_id(payment)}")
         else:
             echo(f"Already recorded: {described}. For a further payment, add --again.")

@@ -82,14 +82,20 @@ def provisional_reasons(contents: Contents) -> list[str]:
 
 
 def bar_notes(contents: Contents) -> Iterator[str]:
-    """Yield a sentence for each register whose entries are incomplete or in doubt."""
+    """Yield a sentence for each register whose entries are incomplete, in doubt or not its trader's."""
     for bar in contents.bars:
         subject = join(", ", (bar.bar, period_title(contents, bar.night)))
         if bar.close is not None and bar.close.missing:
             message = _("{bar}: entries that its close names and that have not arrived: {count}.")
             yield message.format(bar=subject, count=bar.close.missing)
+        if bar.is_given_up:
+            message = _("{bar}: the device was written off or revoked. Any sales that it never synced are missing.")
+            yield message.format(bar=subject)
+        if bar.inherited_refunds_minor:
+            message = _("{bar}: {amount} of the refunds are for sales from before the bar changed hands.")
+            yield message.format(bar=subject, amount=contents.currency.format(bar.inherited_refunds_minor))
         if bar.cut_off_entries:
-            message = _("{bar}: cash and card transactions that are left out because the device was revoked: {count}.")
+            message = _("{bar}: entries that are left out because the device was revoked: {count}.")
             yield message.format(bar=subject, count=bar.cut_off_entries)
         if bar.untrusted_minor:
             message = _("{bar}: {amount} of the amount due, before commission, is from a revoked or copied device.")
@@ -153,10 +159,12 @@ def _lines_table(title: str, lines: Sequence[Line], money: _Money, *, with_total
         by_method = (sum(line.gross_minor for line in group if line.method is method) for method in methods)
         return [money(amount) for amount in (*by_method, gross, gross - vat, vat)]
 
-    rows = [
-        Row([_ITEM_TITLES[item], "" if rate is None else format_rate(rate), *amounts(group)])
-        for (item, rate), group in groups.items()
-    ]
+    def rate_cell(item: Item, rate: int | None) -> str:
+        if rate is not None:
+            return format_rate(rate)
+        return _("No VAT rate") if item in SALES_ITEMS else ""
+
+    rows = [Row([_ITEM_TITLES[item], rate_cell(item, rate), *amounts(group)]) for (item, rate), group in groups.items()]
     if rows and with_total:
         rows.append(Row([_TERM_TITLES["sales"], "", *amounts(lines)], is_total=True))
     header = ["", _("VAT rate"), *(PAYMENT_LABELS[method] for method in methods), _("Gross"), _("Net"), _("VAT")]

@@ -65,7 +65,13 @@ class BarNight:
     untrusted_minor: int
     """The part of the amount due, before commission, that comes from entries after a cutoff or a fork."""
     cut_off_entries: int
-    """The number of cash and card transactions that are excluded because they follow a revocation's cutoff."""
+    """The number of taps and receipts that are excluded because they follow a revocation's cutoff."""
+    excluded_owed_minor: int
+    """What those entries add to the amount that the ledger owes the bar. Refunds make it negative."""
+    is_given_up: bool
+    """True if the register was written off or revoked, so that the night no longer waits for its entries."""
+    inherited_refunds_minor: int
+    """The goods and tips that it refunded from sales which it had made for another trader, or for the organiser."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,6 +44,23 @@ def payment_text(payment: Payment, currency: Currency) -> str:
     return f"payment {payment_id(payment)} of {amount} {direction} {payment.trader} on {payment.day}"
 
 
+def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> list[str]:
+    """Compare a new payment with what the trader's latest statements leave due. `book` does not have it yet."""
+    trader = book.find(payment.trader)
+    if not (issued := book.statements(trader)):
+        return []
+    latest = {one.night: one for one in issued}
+    nights = [one for night, one in latest.items() if night != WHOLE_EVENT]
+    paid = sum(one.amount_minor for one in book.payments(trader))
+    periods = [issued[-1]] if issued[-1].night == WHOLE_EVENT else nights
+    due = sum(amount_due(one.amounts) + one.amounts.paid for one in periods) - paid
+    if min(0, due) <= payment.amount_minor <= max(0, due):
+        return []
+    amount = currency.format(abs(due))
+    owed = f"{trader.name} owed the organiser {amount}" if due < 0 else f"{amount} was due to {trader.name}"
+    return [f"Warning: by the statements so far, {owed}. Check the amount, and who paid whom."]
+
+
 def amount_fields(amounts: Amounts) -> dict[str, Json]:
     return {f"{name}_minor": value for name, value in {**amounts._asdict(), "due": amount_due(amounts)}.items()}
 
@@ -61,6 +78,8 @@ class Overview:
             if self._bars(account.trader) or account.payments or book.statements(account.trader)
         ]
         self._own_minor = sum(bar.figures.owed_minor for bar in accounts.own_bars)
+        bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
+        self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
         self._total = sum_amounts(contents.amounts for _, contents in self._rows)
 
     def _bars(self, trader: Trader) -> list[tuple[int, range]]:
@@ -78,7 +97,8 @@ class Overview:
             "traders": [self._trader_fields(*row) for row in self._rows],
             "total": amount_fields(self._total),
             "own_bars_owed_minor": self._own_minor,
-            "owed_to_bars_minor": self._total.owed + self._own_minor,
+            "excluded_owed_minor": self._excluded_minor,
+            "owed_to_bars_minor": self._total.owed + self._own_minor + self._excluded_minor,
             "warnings": list(self._warnings()),
         }
 
@@ -109,7 +129,8 @@ class Overview:
         owed = {
             "Traders' bars": self._total.owed,
             "The organiser's own bars": self._own_minor,
-            "Total, as in 'tapmesh settlement show'": self._total.owed + self._own_minor,
+            **({"Refunds after a cutoff, left out": self._excluded_minor} if self._excluded_minor else {}),
+            "Total, as in 'tapmesh settlement show'": self._total.owed + self._own_minor + self._excluded_minor,
         }
         return join_sections(
             [f"Traders at {self._config.name}, whole event, amounts in {self._config.currency.code}"],
@@ -143,9 +164,11 @@ class Overview:
         for payment in self._book.payments(trader, with_cancelled=True):
             note = ", cancelled" if payment.is_cancelled else ""
             rows.append((f"Payment {payment_id(payment)}", f"{payment.day}, {money(payment.amount_minor)}{note}"))
-        for night, issued in {one.night: one for one in self._book.statements(trader)}.items():
-            contents = self._accounts.contents(account, self._config, night)
-            text = f"{issued.day}, {period_title(contents, night).lower()}, {money(amount_due(issued.amounts))} due"
+        latest = {one.night: one for one in self._book.statements(trader)}
+        for issued in sorted(latest.values(), key=lambda one: one.number):
+            contents = self._accounts.contents(account, self._config, issued.night)
+            period = period_title(contents, issued.night).lower()
+            text = f"{issued.day}, {period}, {money(amount_due(issued.amounts))} due"
             note = "" if issued.amounts == contents.amounts else ", out of date"
             rows.append((f"Statement {issued.number}", text + note))
         return format_table(rows)
@@ -161,6 +184,11 @@ class Overview:
         numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
         for number in sorted(number for number, uses in numbers.items() if uses > 1):
             yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
+        if concurrent := sorted({one.trader or "the organiser" for one in self._book.concurrent_assignments()}):
+            yield (
+                "Warning: offices that had not synced made assignments, so an earlier one may override a later one. "
+                f"Check the bars and commissions of {', '.join(concurrent)}, and look for payments recorded twice."
+            )
         for name in sorted({one.trader for one in self._book.ignored if isinstance(one, Assignment)}):
             yield f"Warning: an assignment to {name or 'the organiser'} is ignored, because its manager was revoked."
         for payment in sorted((one for one in self._book.ignored if isinstance(one, Payment)), key=Payment.encode):
@@ -195,6 +223,11 @@ def issue_lines(issues: Sequence[Issue]) -> Iterator[str]:
     yield from format_table(rows, "><><")
     reasons = (reason for issue in issues for reason in provisional_reasons(issue.statement.contents))
     yield from (f"Provisional: {reason}" for reason in dict.fromkeys(reasons))
+    yield from issue_warnings(issues)
+
+
+def issue_warnings(issues: Sequence[Issue]) -> list[str]:
+    return [f"Warning: {note}" for issue in issues for note in bar_notes(issue.statement.contents)]
 
 
 def verification_fields(verified: VerifiedStatement, files: Sequence[str]) -> dict[str, Json]:
@@ -254,6 +287,7 @@ def verification_lines(verified: VerifiedStatement, files: Sequence[str]) -> Ite
         format_section("On the signer's word", stated),
         [
             "Keep the evidence file private. It has your bars' receipts, with each guest's wristband id and balance,",
-            "and a key id of the device that the guest used before. It has no other trader's entries or totals.",
+            "and a key id of the device that the guest used before. It has no other trader's entries. But if a bar",
+            "changed hands, its drawer counts have the register's grand total of all nights, as its Z reports do.",
         ],
     )

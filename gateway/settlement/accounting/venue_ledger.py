@@ -472,6 +472,10 @@ class VenueLedger:
         accounts = (self._accounts.account(wristband) for wristband in wristbands)
         return sum(credit.amount_minor for account in accounts for credit in account.borne if credit.is_top_up)
 
+    def untrusted_top_ups(self) -> int:
+        """Return the top-ups that are in suspense because their till was revoked, in minor units."""
+        return closing.sum_untrusted_top_ups(self._rows, self._accounts, self._logs)
+
     def vouchers_used_twice(self) -> list[results.ReusedVoucher]:
         return closing.vouchers_used_twice(self._rows, self._logs)
 

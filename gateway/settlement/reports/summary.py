@@ -12,7 +12,7 @@ from gateway.settlement.accounting.takings import sum_takings
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.amount_table import MoneyFormat
-from gateway.settlement.reports.report import total_risk
+from gateway.settlement.reports.report import LISTED_MAX, total_risk
 from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
@@ -32,6 +32,8 @@ class ClosingSummary:
     card_top_ups_minor: int
     credited_top_ups_minor: int
     """The managers' credits for top-ups whose entries are lost or untrusted."""
+    untrusted_top_ups_minor: int
+    """The part of the cash and card top-ups that follows a revoked till's cutoff. It was invented, or is credited."""
     sold_minor: int
     """Wristband sales less refunds."""
     cash_payouts_minor: int
@@ -52,11 +54,15 @@ class ClosingSummary:
     """Returned transfers. They are owed again, or were paid again."""
     in_doubt_minor: int
     """Untrusted payouts, which a bank may have made. They count as owed."""
+    unsynced_debits_minor: int
+    unsynced_credits_minor: int
+    """Both are lower bounds for the taps that wristbands show and the ledger lacks. They are in no other amount."""
     finality: Finality
 
     @property
     def paid_in_minor(self) -> int:
-        return self.cash_top_ups_minor + self.card_top_ups_minor + self.credited_top_ups_minor
+        recorded_minor = self.cash_top_ups_minor + self.card_top_ups_minor
+        return recorded_minor - self.untrusted_top_ups_minor + self.credited_top_ups_minor
 
     @property
     def accounted_minor(self) -> int:
@@ -82,6 +88,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     totals, takings = ledger.totals(scan=False), sum_takings(ledger.takings().hours.values())
     risk, accounts = total_risk(ledger, totals, ledger.conflicts(ENTRY_SEQ_MAX)), totals.accounts
     balances = [balance for balance in ledger.wristband_balances().values() if balance > 0]
+    untrusted_minor, missing = ledger.untrusted_top_ups(), ledger.missing_taps(LISTED_MAX)
     by_state = Counter[PayoutState]()
     for payout in ledger.payouts.all():
         by_state[payout.state] += payout.body.amount_minor
@@ -91,18 +98,21 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         cash_top_ups_minor=takings.topped_up_minor - takings.card_top_ups_minor,
         card_top_ups_minor=takings.card_top_ups_minor,
         credited_top_ups_minor=ledger.credited_top_ups(),
+        untrusted_top_ups_minor=untrusted_minor,
         sold_minor=-accounts[Account.VENUE_SALES],
         cash_payouts_minor=takings.paid_out_minor,
         bank_payouts_minor=-accounts[Account.BANK_PAYOUTS],
         donated_minor=-accounts[Account.DONATIONS],
         owed_minor=sum(balances),
         lost_minor=risk.lost_minor,
-        suspense_minor=accounts[Account.SUSPENSE] + accounts[Account.MOVED],
+        suspense_minor=accounts[Account.SUSPENSE] + accounts[Account.MOVED] + untrusted_minor,
         owed_wristbands=len(balances),
         at_risk_minor=risk.at_risk_minor,
         pending_minor=by_state[PayoutState.PENDING],
         returned_minor=by_state[PayoutState.RETURNED],
         in_doubt_minor=by_state[PayoutState.IN_DOUBT],
+        unsynced_debits_minor=sum(one.spent_minor for one in missing),
+        unsynced_credits_minor=sum(one.put_on_minor for one in missing),
         finality=ledger.finality(),
     )
 
@@ -127,6 +137,7 @@ def summary_lines(summary: ClosingSummary) -> Iterator[str]:
     paid_in = {
         "  Top-ups in cash": summary.cash_top_ups_minor,
         "+ Top-ups by card": summary.card_top_ups_minor,
+        **_unless_zero({"- Top-ups after a revoked till's cutoff": summary.untrusted_top_ups_minor}),
         **_unless_zero({"+ Top-ups credited by a manager": summary.credited_top_ups_minor}),
         "= Paid in": summary.paid_in_minor,
     }
@@ -137,7 +148,7 @@ def summary_lines(summary: ClosingSummary) -> Iterator[str]:
         "+ Donated": summary.donated_minor,
         "+ Owed to guests": summary.owed_minor,
         "- Lost, including reimbursements": summary.lost_minor,
-        **_unless_zero({"- In suspense": summary.suspense_minor}),
+        **_unless_zero({f"{'-' if summary.suspense_minor > 0 else '+'} In suspense": abs(summary.suspense_minor)}),
         "= Accounted for": summary.accounted_minor,
     }
     table = _amount_table(paid_in | uses, money)
@@ -163,11 +174,15 @@ def _information_lines(summary: ClosingSummary, money: MoneyFormat) -> Iterator[
         "Transfers returned by the bank": summary.returned_minor,
         "Payouts in doubt, counted as owed": summary.in_doubt_minor,
         "At risk in open cases": summary.at_risk_minor,
+        "Debits not synced, still counted as owed": summary.unsynced_debits_minor,
+        "Credits not synced, not counted as owed": summary.unsynced_credits_minor,
     }
     rows = [(label, money(amount_minor)) for label, amount_minor in _unless_zero(amounts).items()]
     yield from format_table([("Wristbands with a balance", f"{summary.owed_wristbands:,}"), *rows], "<>")
     if summary.lost_minor:
         yield "Note: Losses are subtracted because the venue, not a guest, paid for that part of the amounts above."
+    if summary.suspense_minor:
+        yield "Note: Money in suspense cannot be attributed to a guest. 'tapmesh settlement show' lists it."
 
 
 def _amount_table(amounts: Mapping[str, int], money: MoneyFormat) -> list[str]:

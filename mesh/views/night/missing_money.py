@@ -22,6 +22,7 @@ from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_r
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import MoneyLog
+from mesh.views.night.scope import NightIndex
 from mesh.views.night.wristbands import TapReader
 from mesh.views.wristbands.gaps import KnownRecord, balance_fall, gap_ending_at, known_record
 from mesh.views.wristbands.missing_writes import unexplained_reads
@@ -70,6 +71,16 @@ def find_missing_money(
     holdings: Holdings, reader: TapReader, cards: list[bytes], logs: Mapping[bytes, MoneyLog]
 ) -> defaultdict[int | None, MissingMoney]:
     """Return the evidence by device serial; None stands for the authors of unknown logs. `cards` may have gaps."""
+    missing = find_missing_on_wristbands(holdings, reader, cards)
+    for serial, log_id, amount_minor in _settled_elsewhere(holdings, logs):
+        missing[serial].settled[log_id] = amount_minor
+    return missing
+
+
+def find_missing_on_wristbands(
+    holdings: Holdings, reader: TapReader, cards: list[bytes]
+) -> defaultdict[int | None, MissingMoney]:
+    """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
     unfinished = {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(holdings.views)}
     writers = _Writers(holdings)
@@ -85,9 +96,16 @@ def find_missing_money(
             else:
                 found.shared_debits_minor += debits_minor
                 found.shared_credits_minor += credits_minor
-    for serial, log_id, amount_minor in _settled_elsewhere(holdings, logs):
-        missing[serial].settled[log_id] = amount_minor
     return missing
+
+
+def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightIndex) -> dict[int, int]:
+    """Return the newest night in which evidence of a device's missing entries turned up, by serial."""
+    return {
+        serial: max((index.night_of(*witness) for witness in found.witnesses), default=1)
+        for serial, found in missing.items()
+        if serial is not None and found.has_any
+    }
 
 
 def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:

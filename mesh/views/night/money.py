@@ -16,7 +16,7 @@ from mesh.views.night.division import Night
 from mesh.views.night.drawers import drawer_problems, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
-from mesh.views.night.missing_money import MissingMoney, find_missing_money
+from mesh.views.night.missing_money import MissingMoney, doubted_devices, find_missing_money
 from mesh.views.night.registers import LogTotals, read_registers
 from mesh.views.night.report import (
     Case,
@@ -102,11 +102,7 @@ def money_section(
             *loss_problems(losses, cases, wording),
             *_unattributed_problems(holdings, missing, wording),
         ),
-        doubted={
-            serial: max((index.night_of(*witness) for witness in found.witnesses), default=1)
-            for serial, found in missing.items()
-            if serial is not None and found.has_any
-        },
+        doubted=doubted_devices(missing, index),
         nights=tuple(_night_figures(night, stored) for night in nights),
     )
 

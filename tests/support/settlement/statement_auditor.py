@@ -14,7 +14,8 @@ from tests.support.settlement.auditor import AUDITOR
 CONTROL, MONEY = 0, 1
 TAP, SALE, NIGHT_MARK, TRADER, TRADER_PAYMENT = 16, 23, 42, 50, 51
 GOODS, TIP = 0, 3
-WRISTBAND, CARD, CASH = 0, 1, 2
+WRISTBAND, CARD, CASH, VOUCHER = 0, 1, 2, 3
+WRISTBAND_ID = slice(1, 9)
 EVENT_ENDED, EVENT_RESUMED = 4, 5
 TAP_EFFECTS = {0: ("held", 1), 1: ("held", 1), 2: ("sales", 1), 3: ("sales", -1), 4: ("sales", -1), 5: ("held", -1)}
 
@@ -66,15 +67,26 @@ def _read_money_logs(logs, posted, cut_off):
         if log.lane != MONEY:
             continue
         sums, entries = Counter(), sorted(log.entries, key=lambda entry: entry.seq)
+        since_cutoff, ignored_taps = Counter(), set()
         for entry in entries:
             if entry.kind == TAP and entry.id in posted:
-                _, operation, amount, *_ = cbor2.loads(entry.body)
+                tap_id, operation, amount, _, written, *_ = cbor2.loads(entry.body)
                 key, sign = TAP_EFFECTS.get(operation, ("held", 0))
-                sums[key] += 0 if key == "held" and entry.id in cut_off else sign * amount
+                if entry.id in cut_off:
+                    if key == "held" or since_cutoff[written[WRISTBAND_ID]] + sign * amount < 0:
+                        ignored_taps.add(tap_id)
+                        continue
+                    since_cutoff[written[WRISTBAND_ID]] += sign * amount
+                sums[key] += sign * amount
             elif entry.kind == SALE and (log.device.serial, (sale := cbor2.loads(entry.body))[2]) not in nonces:
                 nonces.add((log.device.serial, sale[2]))
-                if entry.id not in cut_off or {method for method, _, _ in sale[4]} - {CARD, CASH}:
-                    _add_receipt(sums, sale[3][4], sale[4])
+                if entry.id in cut_off:
+                    by_voucher = sum(amount for method, amount, _ in sale[4] if method == VOUCHER)
+                    is_by_taps = all(method == WRISTBAND and tap not in ignored_taps for method, _, tap in sale[4])
+                    if since_cutoff[VOUCHER] + by_voucher < 0 or not (by_voucher or is_by_taps):
+                        continue
+                    since_cutoff[VOUCHER] += by_voucher
+                _add_receipt(sums, sale[3][4], sale[4])
         yield log.device.serial, int.from_bytes(cbor2.loads(entries[0].body)[1][6:8]), sums
 
 

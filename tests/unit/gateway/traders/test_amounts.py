@@ -7,6 +7,8 @@ import pytest
 
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.night_mark import NightEvent
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, Order, SaleBody, Tender
 from mesh.entries.supplement import Supplement
 from tests.support.factory import Wristband
 from tests.support.register.money_log import line
@@ -98,7 +100,8 @@ def test_bar_changes_hands_and_nights_sum_to_the_event(event):
         bar.next_night()
     a.order(event.guest, BEER, BEER)
     assert "Bar A belongs to Anna" in event.run("assign", "Ben", "Bar A", code=2)
-    event.run("assign", "Ben", "Bar A", "--from-night", "2", "--commission", "10")
+    event.run("assign", "Ben", "Bar A", "--from-night", "2")
+    event.run("assign", "Ben", "--commission", "10")
     event.run("pay", "Ben", "5.00")
     for bar in (a, b, event.till):
         bar.close()
@@ -150,3 +153,58 @@ def test_statement_can_be_verified_although_a_thief_forked_the_bars_logs(event):
     printed = event.verify(event.issue()["Anna"]["evidence"])
     assert "EUR 4.35 of the amount due" in printed
     assert "(1 of 1 bar nights)" in printed
+
+
+@pytest.mark.full
+def test_thief_cannot_refund_a_traders_takings_away(event):
+    a, _ = event.bars
+    event.run("assign", "Anna", "--commission", "10")
+    honest = a.order(event.guest, BEER, BEER)
+    by_voucher = a.order(VOUCHER, FRIES)
+    cutoff = a.log, a.log.head_seq
+    other = Wristband(event.venue, 2)
+    other.issue(event.till.log, 2000)
+    a.order(other, line(-650, 1900), refunds=a.order(other, BEER, BEER))
+    a.order(event.guest, line(-650, 1900), refunds=honest)
+    a.order(VOUCHER, line(-435, 700), refunds=by_voucher)
+    event.guest.tap(a.log, Operation.REFUND, 2000)
+    tenders = (Tender(PaymentMethod.WRISTBAND, 100, other.sell(a.log, 100).tap_id), Tender(CASH, 750, b""))
+    a.log.append(Kind.SALE, SaleBody(99, bytes(16), Order(b"", 0, 0, 0, (BEER, CUP)), tenders).encode())
+    event.office.append(Kind.REVOCATION, event.venue.revocation(a.device, cutoff))
+    assert event.due()["Anna"] == 1300 + 435 + 650 + 100 - 249
+    assert event.overview()["excluded_owed_minor"] == -650 - 435 - 2000
+    assert "EUR 7.50 of the amount due" in event.verify(event.issue()["Anna"]["evidence"])
+
+
+@pytest.mark.full
+def test_refund_of_the_previous_traders_sale_is_reported(event):
+    a, b = event.bars
+    sales = [bar.order(event.guest, BEER, CUP, TIP) for bar in (a, b)]
+    for bar, sale in zip((a, b), sales, strict=True):
+        bar.next_night()
+        bar.order(CASH, line(-650, 1900), line(-200, 1900, LineKind.CUP_OUT), refunds=sale)
+    assert event.overview()["warnings"] == []
+    assert "grand total" in event.run("assign", "Ben", "Bar A", "--from-night", "2")
+    note = "Bar A, Night 2: EUR 6.50 of the refunds are for sales from before the bar changed hands."
+    assert event.overview()["warnings"] == [f"Warning: {note}"]
+    assert note in event.run("statement", "--out", event.out)
+    assert note in event.verify(event.issue()["Ben"]["evidence"])
+
+
+@pytest.mark.full
+def test_statement_waits_for_a_sale_that_a_wristband_shows_and_says_when_it_was_written_off(event):
+    a, b = event.bars
+    a.order(event.guest, BEER)
+    a.close()
+    assert not event.issue("--night", 1)["Anna"]["provisional"]
+    a.order(event.guest, FRIES)
+    event.logs.remove(a.log)
+    a.logs.remove(a.log)
+    b.order(event.guest, BEER)
+    assert event.issue("--night", 1)["Anna"]["provisional"]
+    event.write_off(a, 1)
+    issued = event.issue("--night", 1)["Anna"]
+    assert (issued["provisional"], issued["due_minor"]) == (False, 650)
+    assert "Any sales that it never synced are missing" in Path(issued["evidence"]).with_suffix(".html").read_text(
+        "utf-8"
+    )

@@ -10,7 +10,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.night_mark import NightEvent
-from mesh.entries.trader import Amounts, IssuedStatement, Payment
+from mesh.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
 from tests.support.night.closing import tapmesh
 from tests.support.paths import TREE
 from tests.support.settlement.trader_event import BEER, FRIES, Stall, TraderEvent
@@ -151,6 +151,7 @@ def test_bad_input_is_refused_and_signs_nothing(event):
         ("assign", "two\nlines", "Bar B"): "must be one line",
         ("assign", " ", "Bar B"): "must be one line",
         ("assign", "Anna", "--commission", "101"): "not a percentage",
+        ("assign", "Anna", "Bar B", "--from-night", "2", "--commission", "5"): "applies to all of a trader's nights",
         ("pay", "Ana", "5"): "known traders: 'Anna'",
         ("pay", "Anna", "0"): "above 0",
         ("pay", "Anna", "1.250,00"): "ambiguous",
@@ -196,3 +197,20 @@ def test_number_that_another_office_used_too_is_reported(event):
     rival = IssuedStatement(1, "Anna", 1, date(2031, 7, 5), 0, bytes(32), Amounts())
     event.office.append(Kind.TRADER_STATEMENT, rival.encode())
     assert "statement number 1 was used twice" in event.overview()["warnings"][0]
+
+
+@pytest.mark.full
+def test_assignment_by_an_office_that_had_not_synced_is_reported(event):
+    event.office.append(Kind.TRADER, Assignment(1, "Anna", Commission(900), range(1, 2), frozenset()).encode())
+    assert "Check the bars and commissions of Anna" in event.overview()["warnings"][0]
+
+
+@pytest.mark.full
+def test_payment_that_the_statements_do_not_explain_gets_a_warning(event):
+    assert "Warning" not in event.run("pay", "Anna", "1.00")
+    event.issue("--night", 1)
+    assert "Warning" not in event.run("pay", "Anna", "2.00")
+    assert "EUR 3.50 was due to Anna" in event.run("pay", "Anna", "4.00")
+    event.issue()
+    assert "Anna owed the organiser EUR 0.50" in event.run("pay", "Anna", "0.50")
+    assert "Warning" not in event.run("pay", "Anna", "1.00", "--received")

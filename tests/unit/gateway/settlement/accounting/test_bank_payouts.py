@@ -163,6 +163,21 @@ def test_the_summary_and_the_export_of_balances(ended, tmp_path):
     ]
 
 
+def test_the_summary_sets_apart_a_thiefs_top_ups_and_taps_that_are_not_synced(tmp_path):
+    night = ClosingNight(tmp_path)
+    lost = night.open(night.bar.device)
+    night.band.sell(lost, 400)
+    night.band.sell(night.bar, 100)
+    cutoff, invented = (night.till, night.till.head_seq), Wristband(night.venue, 2)
+    invented.issue(night.till, 9000)
+    invented.tap(night.till, Operation.REFUND, 700)
+    night.office.append(Kind.REVOCATION, night.venue.revocation(night.till.device, cutoff))
+    printed = " ".join(tapmesh("settlement", "summary", "--dir", night.upload(without=[lost])).split())
+    assert "- Top-ups after a revoked till's cutoff 90.00 = Paid in 50.00" in printed
+    assert "+ In suspense 7.00 = Accounted for 50.00 The totals agree." in printed
+    assert "Debits not synced, still counted as owed 4.00" in printed
+
+
 def test_payouts_reopen_no_night_and_can_be_archived_and_audited(ended, tmp_path, capsys):
     pay_out(ended)
     gateway, archive = ended.replica(), tmp_path / "final.zip"

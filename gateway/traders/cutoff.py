@@ -1,0 +1,49 @@
+"""Select what a revoked register's entries after its cutoff may change on a statement (docs/spec/statement.md)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from mesh.core.chain import Fields
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.fields import BODY, KIND
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import decode_sale
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.views.sales.journal import CASH_IN_OPERATIONS
+
+
+def unfounded_entries(after_cutoff: Iterable[Fields]) -> Iterator[Fields]:
+    """Yield the taps and receipts of one log that do not count, because a thief may have made them up.
+
+    Only wristband and voucher sales count, and refunds of those same sales. A thief thus cannot take a trader's money.
+    """
+    refundable, excluded_taps = Counter[bytes](), set[bytes]()
+
+    def post(payer: bytes, amount_minor: int) -> bool:
+        if is_covered := refundable[payer] + amount_minor >= 0:
+            refundable[payer] += amount_minor
+        return is_covered
+
+    for fields in after_cutoff:
+        if fields[KIND] == Kind.TAP:
+            tap = decode_tap(fields[BODY])
+            if tap.operation in {Operation.SALE, Operation.VOID, Operation.REFUND}:
+                sign = 1 if tap.operation is Operation.SALE else -1
+                counts = post(decode_record(tap.written[:RECORD_BYTES]).card, sign * tap.amount_minor)
+            else:
+                counts = tap.operation not in {*CASH_IN_OPERATIONS, Operation.PAYOUT}
+            if not counts:
+                excluded_taps.add(tap.tap_id)
+                yield fields
+        elif fields[KIND] == Kind.SALE:
+            tenders = decode_sale(fields[BODY]).tenders
+            if vouchers := [one for one in tenders if one.kind is PaymentMethod.VOUCHER]:
+                counts = post(b"vouchers", sum(one.amount_minor for one in vouchers))
+            else:
+                counts = all(one.kind is PaymentMethod.WRISTBAND for one in tenders)
+                counts = counts and excluded_taps.isdisjoint(one.reference for one in tenders)
+            if not counts:
+                yield fields
