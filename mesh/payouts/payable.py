@@ -80,8 +80,11 @@ def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Pa
 
     `read_entry` is called only for the taps of :func:`taps_to_read`, which most wristbands do not have.
     """
-    cards = views.cards
-    statement, account = _statement(views, card, read_entry), cards.account(card)
+    return _assess(views.cards, card, _statement(views, card, read_entry))
+
+
+def _assess(cards: WristbandsView, card: bytes, statement: AccountStatement) -> Payable:
+    account = cards.account(card)
     reasons = {
         Hold.BLOCKED: _has_open_case(account),
         Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
@@ -97,10 +100,11 @@ def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Pa
 def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntry) -> tuple[Hold, ...]:
     """Return the reasons to cancel a pending payout instead of releasing it, given what has arrived since."""
     cards, card = views.cards, payout.body.card
-    holds = set(assess_payable(views, card, read_entry).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
+    statement = _statement(views, card, read_entry)
+    holds = set(_assess(cards, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
     if rivals_of(payout, cards.account(card).payouts):
         holds.add(Hold.RIVAL_PAYOUT)
-    elif _statement(views, card, read_entry).available_minor < _paid_before_reissue_minor(cards, card):
+    elif statement.available_minor < _paid_before_reissue_minor(cards, card):
         holds.add(Hold.OVERDRAWN)
     return tuple(hold for hold in Hold if hold in holds)
 

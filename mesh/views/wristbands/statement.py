@@ -110,14 +110,14 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
 
     `witnesses` are the records read by the taps from :func:`missing_writes`, and any others that the wristband had.
     """
-    logged = {written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY}
-    trusted = cards.trusted_records(card)
-    signers, events = dict[bytes, bytes | None](), {decode_record(written).event for _, written in cards.taps(card)}
+    taps, trusted = cards.taps(card), cards.trusted_records(card)
+    logged = {written for txn, written in taps if txn.operation != MOVED_AWAY}
+    signers, events = dict[bytes, bytes | None](), {decode_record(written).event for _, written in taps if witnesses}
     for witness in witnesses:
         data = witness.sealed[:RECORD_BYTES]
         if decode_record(data).event in events:  # An unverified record may be forged.
             signers[data] = None if data in logged else signers.get(data) or witness.log_key
-    known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()}
+    known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()} if signers else {}
     account = cards.account(card)
     disputed = _disputed_records(account, [known[data] for data in signers.keys() - trusted], known.values())
     disputes_all = disputes_missing_writes(account)

@@ -119,6 +119,8 @@ class WristbandsView:
         """Number of aborts, claims and payout entries folded; invalidates the account cache."""
         self._account_cache: tuple[tuple[bytes, int, int, int], bytes, WristbandAccount] | None = None
         """The last computed account with its inputs. A tap queries the same wristband several times."""
+        self._unpacked: tuple[bytes, list[Transaction]] = b"", []
+        """The packed transactions that were last unpacked, and the result."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
         """Entry ids of the conflicts already reported, by wristband id and consumed record."""
         self.rules: Callable[[], int] = lambda: RULES_INITIAL
@@ -417,7 +419,10 @@ class WristbandsView:
         return self.trust.is_revoked(self._logs[log].log_id)
 
     def _transactions(self, card: bytes) -> list[Transaction]:
-        transactions = [self._unpack(values) for values in PACKED.iter_unpack(self._state.packed.get(card) or b"")]
+        stored, (packed, transactions) = self._state.packed.get(card) or b"", self._unpacked
+        if stored != packed:
+            transactions = [self._unpack(values) for values in PACKED.iter_unpack(stored)]
+            self._unpacked = stored, transactions
         return [
             txn._replace(voided=self._state.voided[txn.entry_id]) if txn.operation == _VOID else txn
             for txn in transactions
