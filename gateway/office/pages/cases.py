@@ -66,7 +66,7 @@ def _search(source: CaseSource, holdings: Holdings, *, number: str, till: str, a
 @routes.page("/cases")
 def cases(visit: Visit) -> Page:
     with visit.read(REPLICA) as replica:
-        return Page("cases.html", cases=replica.report.cases, totals=replica.report.totals)
+        return Page("cases.html", cases=replica.report.cases)
 
 
 @routes.page("/cases/show")

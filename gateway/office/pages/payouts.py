@@ -20,6 +20,7 @@ from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.payouts.bank_files import make_debtor
+from mesh.payouts.payee import format_iban
 from mesh.payouts.planning import REASON_TEXTS, event_config, plan_run
 from mesh.payouts.procedure import cancel_run, export_run, record_returns, sign_run
 from mesh.payouts.release import Exporter, ExportOptions
@@ -108,12 +109,18 @@ def list_claims(form: Submission) -> Page:
 
 @routes.action("/payouts/decide", "Recording the decision")
 def decide(form: Submission) -> Done:
+    verb, name = ("Choose", form.text("choose")) if form.flag("choose") else ("Reject", form.text("reject"))
     with _open(form, use_page=True) as (claims, holdings):
+        claim, _ = claims.find(name)
+        payee = "a donation" if claim.payee is None else f"{claim.payee.name}, {format_iban(claim.payee.account)}"
+        lines = [f"Wristband {wristband_number(claim.wristband)}: {payee}."]
+        lines += ["The wristband's other claims will be rejected."] if form.flag("choose") else []
+        form.confirm("text_preview.html", button=verb, title=f"{verb} this claim?", lines=lines)
         if form.flag("choose"):
-            claim, rejected = claims.choose(holdings.views, form.text("choose"))
+            claim, rejected = claims.choose(holdings.views, name)
             outcome = f"Chose claim {short_id(claim.id)}, and rejected {len(rejected)} more"
         else:
-            claim = claims.reject(holdings.views, form.text("reject"))
+            claim = claims.reject(holdings.views, name)
             outcome = f"Rejected claim {short_id(claim.id)}"
     return Done(f"{outcome} for wristband {wristband_number(claim.wristband)}.", to="/payouts")
 

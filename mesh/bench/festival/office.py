@@ -36,8 +36,8 @@ from mesh.shell.office.registry_recovery import confirm_moved
 from mesh.shell.storage.store import REPLICA_FILE
 
 _PAGES: Final = (
-    *("/", "/sales", "/sales?night=1", "/sales/csv", "/wristbands?amount=50", "/wristbands?number={case}"),
-    *("/cases", "/cases/show?case={case}", "/lists", "/devices", "/settings"),
+    *("/", "/sales", "/sales?night=1", "/sales/csv", "/wristbands?amount=70", "/wristbands?number={case}"),
+    *("/cases", "/cases/show?case={case}"),
     *("/closing", "/closing?night=1", "/payouts", "/traders"),
 )
 _TRAFFIC: Final = Phase(sales_per_s=10, seconds=30)

@@ -91,7 +91,7 @@ class Claims:
 
     def choose(self, views: DeviceViews, name: str) -> tuple[Claim, list[Claim]]:
         """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones."""
-        chosen, group = self._find(name)
+        chosen, group = self.find(name)
         versions = [
             StoredClaim(one.claim, decision=Decision.CHOSEN) for one in group if one.claim.original == chosen.original
         ]
@@ -106,13 +106,13 @@ class Claims:
 
     def reject(self, views: DeviceViews, name: str) -> Claim:
         """Reject a claim, and the wristband's other claims for the same account."""
-        claim, group = self._find(name)
+        claim, group = self.find(name)
         rejected = [one for one in group if destination(one.claim) == destination(claim)]
         self.store.decide((one.claim.id, Decision.REJECTED) for one in rejected)
         self._withdraw_from_page(views, rejected)
         return claim
 
-    def _find(self, name: str) -> tuple[Claim, list[StoredClaim]]:
+    def find(self, name: str) -> tuple[Claim, list[StoredClaim]]:
         """Return a claim, and all claims for its wristband."""
         claims = self.store.load()
         hint = "'tapmesh payouts claims' lists the claims. Nothing was changed"

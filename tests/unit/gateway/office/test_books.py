@@ -174,7 +174,7 @@ def test_claims_are_imported_paid_and_returned(tmp_path, monkeypatch):
             assert "37.00 There are competing claims" in browser.submit(page, "/payouts/run").text
             claims = browser.submit(browser.get("/payouts"), "/payouts/claims")
             assert "<i>Ann ...3000 Competing" in claims.text
-            page = browser.submit(claims, "/payouts/decide", choose=desk.claims()["3000"]["claim"])
+            page = browser.confirm(browser.submit(claims, "/payouts/decide", choose=desk.claims()["3000"]["claim"]))
             page = browser.confirm(browser.submit(page, "/payouts/run"))
             page = browser.confirm(browser.submit(page, "/payouts/cancel"))
             preview = browser.submit(page, "/payouts/run")
