@@ -11,7 +11,7 @@ from mesh.shell.service.cases import open_cases
 from mesh.shell.service.night import open_holdings
 from mesh.views.night.cases import HeldCases
 from mesh.views.night.holdings import Holdings
-from mesh.views.reports.top_up_search import TopUpMatches, TopUpQuery, find_top_ups
+from mesh.views.reports.top_up_search import TopUpIndex, TopUpMatches, TopUpQuery, find_top_ups
 from mesh.views.wristbands.cases import select_wristband
 
 
@@ -26,14 +26,16 @@ def find_by_top_up(directory: Path, query: TopUpQuery, amount: str | None, limit
         return search_top_ups(holdings, query, amount, limit)
 
 
-def search_top_ups(holdings: Holdings, query: TopUpQuery, amount: str | None, limit: int) -> Fields:
+def search_top_ups(
+    holdings: Holdings, query: TopUpQuery, amount: str | None, limit: int, index: TopUpIndex | None = None
+) -> Fields:
     """Search with `amount` in the venue's currency. Add the history if all matches belong to one wristband."""
     source = HeldCases(holdings)
     if amount is not None:
         if (config := source.document()) is None:
             raise LocalError("cannot search by amount: this device has no venue configuration yet")
         query = replace(query, amount_minor=config.currency.parse(amount))
-    matches = find_top_ups(holdings, query, limit)
+    matches = find_top_ups(holdings, query, limit, index)
     cards = {match.card for match in matches.best}
     history = history_document(source, *cards) if len(cards) == 1 and not matches.has_more else None
     return search_document(source, matches, history)

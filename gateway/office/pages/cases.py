@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
 import trio
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.pages.sales import top_ups_of
 from gateway.office.replica import REPLICA
 from mesh.commands.cases_find import search_top_ups
 from mesh.commands.cases_json import Fields, cases_document, history_document, tap_fields
@@ -47,20 +49,21 @@ def wristbands(visit: Visit) -> Page:
         holdings = replica.holdings
         tills = sorted({device.name for device in holdings.views.devices.all() if Role.TILL in device.roles})
         try:
-            found |= _search(stored_cases(visit.venue / MANAGER_DIRECTORY, holdings), holdings, **query)
+            found |= _search(visit.venue, holdings, **query)
         except LocalError as error:
             problem = str(error)
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES, "problem": problem}
     return Page("wristbands.html", **context, **found, **_WORDING)
 
 
-def _search(source: CaseSource, holdings: Holdings, *, number: str, till: str, amount: str, at: str) -> Fields:
+def _search(venue: Path, holdings: Holdings, *, number: str, till: str, amount: str, at: str) -> Fields:
     if number:
+        source = stored_cases(venue / MANAGER_DIRECTORY, holdings)
         return {"history": history_document(source, select_wristband(source, number))}
     if not (till or amount or at):
         return {}
     query = TopUpQuery(till or None, at=parse_moment(at, "the time") if at else None)
-    return search_top_ups(holdings, query, amount or None, MATCHES_SHOWN)
+    return search_top_ups(holdings, query, amount or None, MATCHES_SHOWN, top_ups_of(venue))
 
 
 @routes.page("/cases")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -28,6 +29,7 @@ from mesh.shell.service.night_end import end_night
 from mesh.shell.service.notice_text import unix_ms
 from mesh.views.night.assemble import night_report
 from mesh.views.night.nights import find_nights
+from mesh.views.night.report import EarlierNight
 
 _Result = TypeVar("_Result")
 _ARCHIVES: Final = "archives"
@@ -50,11 +52,18 @@ def parse_night(text: str) -> int:
 def closing(visit: Visit) -> Page:
     with visit.read(REPLICA) as replica:
         views, report = replica.holdings.views, replica.report
-        if (chosen := visit.query.get("night")) and parse_night(chosen) != report.night:
-            report = night_report(replica.holdings, report.unix_ms, night=int(chosen))
+        number = parse_night(visit.query.get("night") or str(report.night))
+        if EarlierNight(number, is_complete=True) in report.earlier_nights:  # Nothing is missing, so save the work.
+            report = replace(report, night=number, is_complete=True, verdict="", devices=(), problems=())
+        elif number != report.night:
+            report = night_report(replica.holdings, report.unix_ms, night=number)
+        query = visit.query.get("device", "")
+        named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
         return Page(
             "closing.html",
             report=report,
+            is_current=number == replica.report.night,
+            selected={str(device.serial) for device in named},
             archived={night.number for night in find_nights(views) if night.is_ended},
             last_night=views.closes.last_night(),
             archives=list_exports(visit.venue, _ARCHIVES),

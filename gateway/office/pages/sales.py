@@ -32,6 +32,7 @@ from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
 from mesh.views.night.wristbands import TapReader, examine_wristbands
 from mesh.views.register.sales import ProductNameLookup, product_names
 from mesh.views.reports.labels import product_title, register_labels
+from mesh.views.reports.top_up_search import TopUpIndex
 
 CACHE_DIRECTORY: Final = "sales-cache"
 
@@ -62,6 +63,12 @@ def _index_of(venue: Path) -> TakingsIndex:
     return TakingsIndex(venue / CACHE_DIRECTORY)
 
 
+@cache
+def top_ups_of(venue: Path) -> TopUpIndex:
+    """Return the index for searches, which is updated together with the sales."""
+    return TopUpIndex()
+
+
 def _read_sales(holdings: Holdings, index: TakingsIndex, on_progress: Callable[[int, int], None]) -> Sales:
     views, nights = holdings.views, find_nights(holdings.views)
     unposted, night_index = examine_wristbands(holdings, TapReader(holdings)).unposted, NightIndex(nights)
@@ -78,6 +85,7 @@ def _read_sales(holdings: Holdings, index: TakingsIndex, on_progress: Callable[[
 @contextmanager
 def _open_sales(venue: Path, on_progress: Callable[[int, int], None]) -> Iterator[Sales]:
     with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        top_ups_of(venue).update(holdings)
         sales = _read_sales(holdings, _index_of(venue), on_progress)
     del holdings  # A suspended generator would keep the views in memory.
     yield sales

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import heapq
 import re
-from collections.abc import Iterator
+import struct
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, time, tzinfo
@@ -16,8 +16,9 @@ from typing import Final, TypeAlias
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.adjustment import decode_adjustment
-from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
-from mesh.entries.tap_body import decode_tap, peek_tap
+from mesh.entries.fields import BODY, TIME_MS
+from mesh.entries.tap_body import TAP_ID_BYTES, decode_tap, peek_tap
+from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import LocalError, PeerError
 from mesh.limits import ENTRY_SEQ_MAX
@@ -68,19 +69,53 @@ class TopUpMatches:
     has_more: bool
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class _Candidate:
-    rank: int
-    entry_id: bytes
-    time_ms: int
-    till: str
-    body: bytes
-    tap_id: bytes
-    amount_minor: int
+_ROW: Final = struct.Struct(f">{HASH_PREFIX_BYTES}sQQQ{TAP_ID_BYTES}s")
+"""A top-up's entry id prefix, seq, time, amount and tap id."""
+_Correction: TypeAlias = tuple[int, int, int, bytes]
+"""The time, seq and resulting amount of a correction, and the tap id of its top-up."""
 
 
-_Corrections: TypeAlias = dict[tuple[str, bytes], tuple[int, int, int]]
-"""By till and top-up: the time, seq and resulting amount of its last correction."""
+@dataclass(frozen=True, slots=True)
+class _TillLog:
+    """The top-ups of a money log up to `last_seq`. :func:`_look_up` drops malformed ones."""
+
+    last_seq: int = 0
+    rows: bytes = b""
+    corrections: tuple[_Correction, ...] = ()
+
+    def extended(self, holdings: Holdings, log_id: bytes, last_seq: int) -> _TillLog:
+        rows, corrections = [self.rows], list(self.corrections)
+        for batch in holdings.batches(log_id, self.last_seq + 1, last_seq):
+            for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
+                with suppress(IndexError, PeerError, struct.error):
+                    # A tap that raises a top-up is not a top-up of its own.
+                    if kind == Kind.TAP and not (corrections and seq == corrections[-1][1] + 2):
+                        tap_id, operation, amount_minor = peek_tap(body)
+                        if operation in CASH_IN_OPERATIONS:
+                            rows.append(_ROW.pack(entry_id, seq, time_ms, amount_minor, tap_id))
+                    elif kind == Kind.ADJUSTMENT and (adjustment := decode_adjustment(body)).top_up:
+                        corrections.append((time_ms, seq, adjustment.corrected_minor, adjustment.top_up))
+        return _TillLog(last_seq, b"".join(rows), tuple(corrections))
+
+
+class TopUpIndex:
+    """Remembers the top-ups of one replica, so that a further search reads only new entries. Threads may share it."""
+
+    def __init__(self) -> None:
+        self._logs: dict[bytes, _TillLog] = {}
+
+    def update(self, holdings: Holdings) -> None:
+        for log_id, _ in _till_logs(holdings, None):
+            self.read(holdings, log_id)
+
+    def read(self, holdings: Holdings, log_id: bytes) -> _TillLog:
+        """Return all top-ups of a log. Those of a forked log or after a gap are read each time."""
+        known = _TillLog()
+        if holdings.views.trust.contested_from(log_id) is None:
+            known = self._logs.get(log_id, known)
+            if known.last_seq < (held_seq := holdings.held_seq(log_id)):
+                known = self._logs[log_id] = known.extended(holdings, log_id, held_seq)
+        return known.extended(holdings, log_id, ENTRY_SEQ_MAX)
 
 
 def parse_moment(text: str, field: str) -> datetime | time:
@@ -92,24 +127,27 @@ def parse_moment(text: str, field: str) -> datetime | time:
     raise LocalError(f"{field} {text!r} is not a time: write it like 21:14 or '2031-07-04 21:14'")
 
 
-def find_top_ups(holdings: Holdings, query: TopUpQuery, limit: int = MATCHES_SHOWN) -> TopUpMatches:
+def find_top_ups(
+    holdings: Holdings, query: TopUpQuery, limit: int = MATCHES_SHOWN, index: TopUpIndex | None = None
+) -> TopUpMatches:
     """Return up to `limit` matching top-ups, including those that issued a wristband. Raise :class:`NoSuchTill`."""
-    corrections: _Corrections = {}
-    logs = _till_logs(holdings, query.till)
-    top_ups = [found for log_id, till in logs for found in _scan(holdings, log_id, till, query, corrections)]
-    corrected = {key: amount_minor for key, (_, _, amount_minor) in corrections.items()}
-    wanted_minor = query.amount_minor
+    index, wanted_minor = index or TopUpIndex(), query.amount_minor
+    logs = [(log_id, till, index.read(holdings, log_id)) for log_id, till in _till_logs(holdings, query.till)]
+    corrections = sorted((*correction, till) for _, till, log in logs for correction in log.corrections)
+    corrected = {(till, tap_id): amount_minor for _, _, amount_minor, tap_id, till in corrections}
     candidates = [
-        found
-        for found in top_ups
-        if wanted_minor is None or wanted_minor in {found.amount_minor, corrected.get((found.till, found.tap_id))}
+        (rank, entry_id, log_id, seq, till, tap_id)
+        for log_id, till, log in logs
+        for entry_id, seq, time_ms, amount_minor, tap_id in _ROW.iter_unpack(log.rows)
+        if wanted_minor in (None, amount_minor) or wanted_minor == corrected.get((till, tap_id))
+        if (rank := _rank(time_ms, query)) is not None
     ]
     heapq.heapify(candidates)
     matches: list[TopUpMatch] = []
     while candidates and len(matches) <= limit:
-        found = heapq.heappop(candidates)
-        if (match := _look_up(holdings, found)) is not None:
-            matches.append(replace(match, corrected_minor=corrected.get((found.till, found.tap_id))))
+        _, entry_id, log_id, seq, till, tap_id = heapq.heappop(candidates)
+        if (match := _look_up(holdings, log_id, seq, entry_id)) is not None:
+            matches.append(replace(match, corrected_minor=corrected.get((till, tap_id))))
     return TopUpMatches(tuple(matches[:limit]), len(matches) > limit)
 
 
@@ -126,24 +164,6 @@ def _till_logs(holdings: Holdings, name: str | None) -> list[tuple[bytes, str]]:
         return named
     known = ", ".join(sorted({till for _, till in logs})) or "none"
     raise NoSuchTill(f"no till named {name!r} is known here (known tills: {known})")
-
-
-def _scan(
-    holdings: Holdings, log_id: bytes, till: str, query: TopUpQuery, corrections: _Corrections
-) -> Iterator[_Candidate]:
-    """Yield the top-ups near the query's time, and add to `corrections`. :func:`_look_up` drops malformed ones."""
-    correction_seq = 0  # A tap that raises a top-up is not a top-up of its own.
-    for batch in holdings.batches(log_id, 1, ENTRY_SEQ_MAX):
-        for fields, entry_id in zip(batch.fields, batch.ids, strict=True):
-            kind, seq, time_ms, body = fields[KIND], fields[SEQ], fields[TIME_MS], fields[BODY]
-            with suppress(IndexError, PeerError):
-                if kind == Kind.TAP and seq != correction_seq:
-                    tap_id, operation, amount_minor = peek_tap(body)
-                    if operation in CASH_IN_OPERATIONS and (rank := _rank(time_ms, query)) is not None:
-                        yield _Candidate(rank, entry_id, time_ms, till, body, tap_id, amount_minor)
-                elif kind == Kind.ADJUSTMENT and (adjustment := decode_adjustment(body)).top_up:
-                    key, correction = (till, adjustment.top_up), (time_ms, seq, adjustment.corrected_minor)
-                    corrections[key], correction_seq = max(correction, corrections.get(key, correction)), seq + 2
 
 
 def _rank(time_ms: int, query: TopUpQuery) -> int | None:
@@ -168,14 +188,17 @@ def _ms_of_day(clock: time) -> int:
     return (60 * clock.hour + clock.minute) * _MINUTE_MS + 1000 * clock.second
 
 
-def _look_up(holdings: Holdings, candidate: _Candidate) -> TopUpMatch | None:
+def _look_up(holdings: Holdings, log_id: bytes, seq: int, id_prefix: bytes) -> TopUpMatch | None:
     """Return None for an entry that no account lists, such as a malformed one."""
+    batch = next((one for one in holdings.batches(log_id, seq, seq) if one.ids[0].startswith(id_prefix)), None)
+    if batch is None:
+        return None
     try:
-        card = decode_record(decode_tap(candidate.body).written[:RECORD_BYTES]).card
+        card = decode_record(decode_tap(batch.fields[0][BODY]).written[:RECORD_BYTES]).card
     except PeerError:
         return None
-    account = holdings.views.cards.account(card)
+    account, till = holdings.views.cards.account(card), holdings.geneses[log_id].certificate.name
     for tap in (*account.counted, *account.uncounted):
-        if candidate.entry_id.startswith(tap.entry_id):
-            return TopUpMatch(card, candidate.till, candidate.time_ms, tap.amount_minor, tap in account.counted)
+        if tap.entry_id == id_prefix:
+            return TopUpMatch(card, till, batch.fields[0][TIME_MS], tap.amount_minor, tap in account.counted)
     return None

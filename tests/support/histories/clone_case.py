@@ -37,8 +37,12 @@ class Replica:
                     self.views.cards.revoke(parse_revocation(body, VENUE.root))
         self.source = HeldCases(self)
 
+    def held_seq(self, log_id):
+        return self._logs[log_id].head_seq
+
     def batches(self, log_id, first_seq, last_seq):
-        yield validate_batch(log_id, self._logs[log_id].entries[first_seq : last_seq + 1])
+        if entries := self._logs[log_id].entries[first_seq : last_seq + 1]:
+            yield validate_batch(log_id, entries)
 
     def cases(self):
         return find_cases(self.source)

@@ -7,9 +7,10 @@ import pytest
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.adjustment import Adjustment
 from mesh.entries.supplement import Supplement
-from mesh.views.reports.top_up_search import TopUpQuery, find_top_ups
+from mesh.views.reports.top_up_search import TopUpIndex, TopUpQuery, find_top_ups
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
+from tests.support.night.logs import HeldLogs
 
 ZONE = timezone(timedelta(hours=2))
 TOP_UPS = {
@@ -89,3 +90,15 @@ def test_corrected_top_up_is_found_once_by_its_first_and_its_final_amount():
     for amount_minor, expected in ((None, [(500, 70)]), (500, [(500, 70)]), (70, [(500, 70)]), (50, []), (20, [])):
         matches = find_top_ups(replica, TopUpQuery(amount_minor=amount_minor)).best
         assert [(match.amount_minor, match.corrected_minor) for match in matches] == expected
+
+
+def test_index_reads_only_new_entries():
+    till, index = LogWriter(TILL), TopUpIndex()
+    for number in range(5):
+        Wristband(VENUE, number).issue(till, 500)
+    index.update(HeldLogs(VENUE, [till]))
+    Wristband(VENUE, 9).issue(till, 700)
+    held = HeldLogs(VENUE, [till])
+    index.update(held)
+    assert held.entries_read == 1
+    assert find_top_ups(held, TopUpQuery(), index=index) == find_top_ups(held, TopUpQuery())
