@@ -24,6 +24,17 @@ PAGE_WORDING: Final = {
     "and add --newest-rules": "and switch to the newest accounting rules",
     " with 'tapmesh stock deliver'": " as a delivery",
     ": see 'tapmesh catalogue publish --help'": "",
+    "run 'tapmesh night end-event'": "end it on the Closing page",
+    "; see 'tapmesh night'": "",
+    "add --from-night with": "fill in 'From night' with",
+    "add --from-night 1": "give 1 there",
+    "Add one with 'tapmesh traders assign'": "Select bars to add one",
+    "--name must give": "the form must give",
+    "--iban must give": "the IBAN must be that of",
+    "--iban must be": "the IBAN must be",
+    "--bic is not": "the BIC is not",
+    "Check --ledger": "Check the ledger's address",
+    "Leave out --date": "Leave the execution date empty",
 }
 
 

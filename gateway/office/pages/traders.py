@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 import trio
 
-from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import parse_night
 from gateway.office.pages.exports import export_directory, list_exports
 from gateway.office.pages.payouts import parse_day, today
@@ -22,7 +22,6 @@ from gateway.traders.office import Presentation, TraderOffice, local_day, open_t
 from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
 from mesh.payouts.planning import event_config
-from mesh.shell.identity.keys import ROOT_FILE
 from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.translations import LANGUAGES, load_catalogue
@@ -57,11 +56,6 @@ def traders(visit: Visit) -> Page:
     choices = {device.fingerprint: labels[device.serial] for device in registers}
     helpers = {"commission_text": text.commission_text, "payment_id": payment_id, "amount_due": amount_due}
     return Page("traders.html", book=book, bars=bars, registers=choices, nights=nights, files=files, **helpers)
-
-
-@routes.page("/traders/certificate")
-def download_certificate(visit: Visit) -> Download:
-    return Download("venue.pem", "application/x-pem-file", visit.venue / MANAGER_DIRECTORY / ROOT_FILE)
 
 
 @routes.action("/traders/due", "Computing the amounts due")

@@ -137,7 +137,7 @@ class Neighbours:
             case messages.Hello() | messages.Digest():
                 peer.send(message)
                 peer.greeted.set()
-            case messages.Want(log_id, _, locator):
+            case messages.Want(log_id, _, locator) if log_id in self._logs:
                 missing = self._logs[log_id].entries[locator[0].seq + 1 if locator else 0 :]
                 self._logs[log_id].subscriptions.add(peer)
                 peer.send(messages.TransferPlan(log_id, len(missing), sum(map(len, missing))))

@@ -152,7 +152,7 @@ def test_trader_gets_a_statement_that_verifies(event, tmp_path):
         page = browser.submit(page, "/traders/statements", language="fr")
         for suffix in ("html", "csv", "zip"):
             (tmp_path / f"statement.{suffix}").write_bytes(download(browser, page, f".{suffix}"))
-        assert download(browser, page, "certificate") == event.root.read_bytes()
+        assert download(browser, page, "venue.pem") == event.root.read_bytes()
         assert re.search(r"Amount due +11.70", event.verify(tmp_path / "statement.zip"))
         page = browser.submit(page, "/traders/assign", bar="Bar A", night="1", unassign="on")
         assert "Bars: none" in page.text
