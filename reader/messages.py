@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from mesh.messages import _, with_console_text
@@ -16,8 +15,3 @@ def type_or_touch(typed: str, button: str) -> str:
 
 
 SIGN_IN: Final = type_or_touch("type 'sign in'", _("More, then Sign in"))
-
-
-def without_secrets(line: str) -> str:
-    """Return a typed line that is safe to log: without the access code or PIN that may follow its first words."""
-    return re.sub(r"(?i)((?:\b(?:code|override|sign ?in)\s)|#).+", r"\1...", line)

@@ -15,7 +15,7 @@ from mesh.core.text import printable
 from mesh.messages import _
 from mesh.shell.service.status_text import truncate
 from mesh.shell.system.alerts import Alert, Alerts
-from reader.messages import without_secrets
+from reader.secret_input import without_secrets
 
 _WARNING_S: Final = 3600.0
 _ORDERS_SHOWN: Final = 5

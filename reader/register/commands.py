@@ -135,6 +135,8 @@ class Register:
             case ["receipt" | "print" as verb, *typed] if "".join(typed) in {"topup", "top-up"} or (
                 not typed and await self._top_ups.has_only_top_ups()
             ):
+                if not typed:
+                    await self._top_ups.check_same_guest()
                 return await self._top_ups.issue(screen, await self.receipt_language(), prints=verb == "print")
             case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
                 number = self._receipt_number(typed[0], needs_series=False) if typed else 0

@@ -5,11 +5,14 @@ A top-up is not a sale: its receipt has no number and no VAT, and printing it re
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.messages import _, sentences
 from mesh.shell.devices.device import Device
 from mesh.shell.system.output import Json
@@ -17,6 +20,7 @@ from mesh.views.register.sales import format_plain_amount
 from mesh.views.wristbands.number import wristband_number
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
+from reader.messages import type_or_touch
 from reader.orders.local_time import format_local_time
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.payments.table import HANDLERS
@@ -59,6 +63,14 @@ class TopUpReceipts:
         """Return True if this register has made a top-up, but no sale."""
         has_sold = await scan_own_entries(self._device, lambda entries: any(e.kind == Kind.SALE for e in entries))
         return not has_sold and await scan_own_entries(self._device, find_last_top_up) is not None
+
+    async def check_same_guest(self) -> None:
+        """Raise `RegisterError` if another wristband followed the last top-up, whose receipt has an access code."""
+        last = await scan_own_entries(self._device, find_last_top_up)
+        if last is not None and last.top_up.record.card != await scan_own_entries(self._device, _last_wristband):
+            text = _("the last transaction has no receipt. For the earlier guest's top-up receipt, {action}")
+            action = type_or_touch("type 'receipt topup'", _("More, Wristbands, then Last top-up receipt"))
+            raise RegisterError(text.format(action=action))
 
     async def issue(self, screen: str, translate: Translate, *, prints: bool) -> RegisterReply:
         """Show the receipt as a QR code, and with `prints` queue it for the printer or raise `LocalError`."""
@@ -104,6 +116,11 @@ class TopUpReceipts:
     def _body(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:
         origin = self._device.certificate.name, format_local_time(top_up.time_ms)
         return [*((text, "") for text in origin), *receipt_lines(top_up, self._currency(), translate)]
+
+
+def _last_wristband(entries: Iterable[Entry]) -> bytes | None:
+    taps = (decode_tap(entry.body) for entry in entries if entry.kind == Kind.TAP)
+    return next((decode_record(tap.written[:RECORD_BYTES]).card for tap in taps), None)
 
 
 def _access_lines(access: GuestAccess | None, translate: Translate) -> list[tuple[str, str]]:

@@ -13,10 +13,10 @@ from mesh.entries.adjustment import CreditReason
 from mesh.errors import LocalError
 from mesh.messages import _
 from mesh.views.lists.catalogue import CatalogueView
-from reader.messages import without_secrets
 from reader.orders.pricing import parse_order
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND
+from reader.secret_input import without_secrets
 from reader.tap import events
 from reader.tap.commands import Command, NewOrder, VoidLastSale
 from reader.tap.venue_views import NO_CURRENCY

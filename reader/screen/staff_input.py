@@ -34,6 +34,7 @@ from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
 from reader.screen.night_commands import NightCommands
 from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
+from reader.secret_input import safe_error
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import InvalidCommand
 from reader.tap.phases import Idle
@@ -65,7 +66,7 @@ class StaffInput:
         try:
             command = await self._execute_or_parse(line, origin)
         except LocalError as error:
-            self._reject(message_of(error), origin)
+            self._reject(safe_error(message_of(error), line), origin)
             return
         if isinstance(command, RegisterReply):
             self.show_reply(command, origin.screen)
@@ -167,7 +168,7 @@ class StaffInput:
             if isinstance(command, VoidLastSale) and await self._is_about_top_up():
                 return await self._correct_top_up(0)
         except LocalError as error:
-            return InvalidCommand(message_of(error))
+            return InvalidCommand(safe_error(message_of(error), line))
         return command
 
     async def _correct_top_up(self, corrected_minor: int) -> NewOrder:

@@ -54,6 +54,8 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     staff.choose("Done")
     assert "tap the wristband without an order first" in till.request("code", "refused")["reason"]
     assert "ask the guest for the access code" in till.request(f"reissue {number}", "refused")["reason"]
+    for mistyped in (code, pin, f"reissue {number} {pin}", f"topup {code}", f"float {link}"):
+        till.request(mistyped, "refused")
     assert "unknown command" in till.request(f"reisue {number} code {code}", "refused")["reason"]
     staff.reads("Unknown command")
     replace_wristband(staff, number, "Enter access code", *code.replace("-", ""))

@@ -81,6 +81,15 @@ async def test_only_a_completed_top_up_has_a_receipt(till):
     assert "no printer" in await till.execute("print topup")
 
 
+async def test_receipt_alone_does_not_show_an_earlier_guests_access_code(till):
+    await till.tap(Operation.ISSUE, 500)
+    till.band = Wristband(Venue(), 2)
+    await till.tap(Operation.ISSUE, 0)
+    for command in ("receipt", "print"):
+        assert "the last transaction has no receipt" in await till.execute(command)
+    assert "Top-up EUR 5.00" in await till.execute("receipt topup")
+
+
 async def test_receipt_alone_means_the_last_sale_if_there_is_one(till):
     await till.tap(Operation.ISSUE, 500)
     assert "Top-up receipt" in await till.execute("receipt")

@@ -1,0 +1,51 @@
+"""Keeping access codes and PINs out of the log, when staff type or scan one in the wrong place."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from mesh.messages import _
+
+_AFTER_KEYWORD: Final = re.compile(r"(?i)((?:\b(?:code|override|sign ?in)\s)|#).+")
+_ACCESS_CODE: Final = re.compile(
+    r"""
+    (.*\#)?[0-9a-f-]{8,}-[0-9a-tv-z]{10}    # the text of a QR code
+    | [0-9a-tv-z]{5}-[0-9a-tv-z]{5}         # as printed
+    | (?=.*\d)(?=.*[g-z])[0-9a-tv-z]{10}    # without the dash, unlike a word or a wristband number
+    """,
+    re.VERBOSE,
+)
+_MANAGER_PIN: Final = re.compile(r"\d{8}")
+_WRISTBAND_NUMBER: Final = re.compile(r"[0-9a-f-]{4,}")
+
+
+def without_secrets(line: str) -> str:
+    """Return a typed line that is safe to log.
+
+    >>> without_secrets("reissue 3f9a-77c2 cod 7K2M0-XW4Q1")
+    'reissue 3f9a-77c2 cod ...'
+    """
+    secrets = _find_secrets(line)
+    return _AFTER_KEYWORD.sub(r"\1...", " ".join("..." if word.lower() in secrets else word for word in line.split()))
+
+
+def safe_error(message: str, line: str) -> str:
+    """Return the error message for a typed line, or a general one if it repeats a secret from that line."""
+    shown = _alphanumeric(message)
+    if any(_alphanumeric(secret) in shown for secret in _find_secrets(line)):
+        return _("check what you entered: an access code or PIN does not belong there")
+    return message
+
+
+def _find_secrets(line: str) -> set[str]:
+    """Return the words, in lower case, that look like an access code or a manager's PIN."""
+    words = line.lower().split()
+    secrets = set(filter(_ACCESS_CODE.fullmatch, words))
+    # Eight digits after a command are an amount or a wristband number. Alone, or after such a number, they are a PIN.
+    number_at = next((index for index, word in enumerate(words) if _WRISTBAND_NUMBER.fullmatch(word)), len(words))
+    return secrets.union(filter(_MANAGER_PIN.fullmatch, [*words[:1], *words[number_at + 1 :]]))
+
+
+def _alphanumeric(text: str) -> str:
+    return "".join(filter(str.isalnum, text.lower()))
