@@ -11,7 +11,7 @@ import pytest
 from mesh.core.kinds import Kind, Role
 from tests.support.devices.office import write_office
 from tests.support.factory import LogWriter, Wristband
-from tests.support.processes.commands import DEVICE, DOCTOR, GATEWAY, LOG, NODE, VENUE
+from tests.support.processes.commands import DEVICE, DOCTOR, GATEWAY, LOG, NODE, TAPMESH, VENUE
 from tests.support.processes.deployment import ledger_report, start_settlement
 from tests.support.processes.nodes import (
     LOOPBACK,
@@ -99,6 +99,8 @@ def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: P
         until_note(b, "cannot connect to bar A", "revoked")
         assert "bar A" not in status(b)["links"]
         assert status(b)["revoked"] == ["bar A"]
+        warnings = json.loads(run(TAPMESH, "status", "--dir", night.a.directory, "--json").stdout)["warnings"]
+        assert "reported_revoked" in [warning["code"] for warning in warnings]
 
         service = stack.enter_context(start_settlement(night.settlement.directory))
         gateway = stack.enter_context(night.forward(service.until("ready")["address"]))

@@ -31,6 +31,7 @@ from mesh.shell.net.inbound import HandshakeLimiter, accept_connections, follow_
 from mesh.shell.net.link import GOODBYE_S, Link
 from mesh.shell.net.peer_manager import Address, DialResult, PeerManager, static_candidates
 from mesh.shell.net.probe import answer_probe
+from mesh.shell.net.revocation_report import REVOKED_SUFFIX, RevocationReport
 from mesh.shell.net.tls import PROBE_PROTOCOL, SilentDisconnect, exchange_instances, negotiated_protocol
 from mesh.shell.net.transport import BoundListeners, LinkTransport, TlsTransport
 
@@ -90,11 +91,13 @@ class Network:
     _probes: dict[int, trio.CancelScope] = field(default_factory=dict)
     """The newest link test of each device, by serial number."""
     _duplicates: DuplicateDetector = field(init=False)
+    _revocation: RevocationReport = field(default_factory=RevocationReport)
 
     def __post_init__(self) -> None:
         self._policy = LinkPolicy(self.device.certificate, self.device.node.revocations)
         self._duplicates = DuplicateDetector(self.device.certificate, self.report)
         self.device.alerts.add_source(self._duplicates.alerts)
+        self.device.alerts.add_source(self._revocation.alerts)
 
     # -- Links -----------------------------------------------------------------------------------------------------
 
@@ -112,6 +115,7 @@ class Network:
                 self.refused += 1
             else:
                 self._duplicates.closed_by(self.links[link].peer, reason)
+                self._revocation.closed_by(self.links[link].peer, reason)
             self._policy.on_closing(link, trio.current_time(), blame_peer=blame_peer)
             self.links[link].close(reason)
 
@@ -230,7 +234,7 @@ class Network:
             self._probes[peer.serial].cancel()
         self._probes[peer.serial] = scope
         if peer.serial in self.device.node.revocations:
-            await _reject(stream, f"{peer.name} was revoked by the venue's authority")
+            await _reject(stream, peer.name + REVOKED_SUFFIX)
         else:
             await answer_probe(stream, self.device.root.venue_id, self.device.node.zone)
 

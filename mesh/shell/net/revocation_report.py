@@ -1,0 +1,36 @@
+"""A peer's report that this device was revoked (docs/spec/revocation.md, "Links").
+
+The report is not signed by the venue's root key, and a stolen device could send it. So it only warns.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.replication.node import PEER_SAID
+from mesh.shell.system.alerts import Alert
+
+REVOKED_SUFFIX: Final = " was revoked by the venue's authority"
+"""Follows the device's name in the reason of a `Bye`."""
+WARNING_S: Final = 3600.0
+"""How long the warning lasts after the latest report."""
+
+
+class RevocationReport:
+    def __init__(self) -> None:
+        self._peer_name = ""
+        self._expires_at = float("-inf")
+
+    def closed_by(self, peer: DeviceCertificate, reason: str) -> None:
+        """Record why a link to a peer ended."""
+        if reason.startswith(PEER_SAID) and reason.endswith(REVOKED_SUFFIX):
+            self._peer_name, self._expires_at = peer.name, trio.current_time() + WARNING_S
+
+    def alerts(self) -> list[Alert]:
+        if trio.current_time() >= self._expires_at:
+            return []
+        text = f"{self._peer_name} reports that this device was revoked. If so, its new transactions are invalid"
+        return [Alert("reported_revoked", text, "stop using this device, and ask the office")]
