@@ -92,7 +92,9 @@ def pay(form: Submission) -> Done:
         flags = {"received": form.flag("received"), "again": form.flag("again")}
         payment, is_new = await actions.pay(office, form.text("trader"), form.text("amount"), day, today(), **flags)
         described = text.payment_text(payment, office.config.currency)
-        return Done(f"Recorded {described}." if is_new else f"Already recorded: {described}. Nothing was changed.")
+        if not is_new:
+            return Done(f"Already recorded: {described}. Nothing was changed.")
+        return Done(f"Recorded {described}.", *text.payment_warnings(office.book, payment, office.config.currency))
 
     return _at_office(form, work)
 
@@ -128,6 +130,7 @@ def issue_statements(form: Submission) -> Done:
         return Done(
             f"Statements: {new} new and {len(issues) - new} unchanged, of which {provisional} provisional.",
             f"Download them below, or find them in {directory}. Give each trader only its own files.",
+            *text.issue_warnings(issues),
         )
 
     return _at_office(form, work)

@@ -11,6 +11,7 @@ from http.cookiejar import CookieJar
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
+from urllib.error import HTTPError
 from urllib.request import HTTPCookieProcessor, OpenerDirector, ProxyHandler, Request, build_opener
 
 import trio
@@ -109,6 +110,9 @@ class _Office:
             try:
                 with self.browser.open(request, timeout=TIMEOUT_S) as response:
                     return str(response.read().decode())
+            except HTTPError as error:
+                message = re.sub(r"(?s).*<main[^>]*>|<[^>]*>", "", error.read().decode())
+                raise InvalidMeasurement(f"the office failed to serve {path}: {message}") from error
             except OSError as error:
                 raise InvalidMeasurement(f"the office failed to serve {path}: {error}") from error
 
