@@ -129,7 +129,7 @@ class OfficeServer:
             return self._refuse(HTTPStatus.GONE, "this result is no longer available. Check the page before you retry")
         with trio.move_on_after(JOB_WAIT_S):
             await job.finished.wait()
-        page = Page("progress.html", progress=job.progress)
+        page = Page("progress.html", progress=job.progress, next=f"/job?id={job.id}&waited")
         match job.outcome:
             case None:
                 pass
@@ -137,6 +137,8 @@ class OfficeServer:
                 return _redirect(to or job.back, job=job.id)
             case Failed():
                 return _redirect(job.back, job=job.id)
+            case Download() as download if "waited" in request.query:
+                page = Page("download.html", download=download, job=job)  # Or the progress page would stay.
             case Download() as download:
                 return _download(download)
             case Preview() as preview:

@@ -196,6 +196,8 @@ def revoke(form: Submission) -> Done:
 
 def _cutoff(form: Submission) -> CutoffRequest:
     if form.text("keep") in {preset.value for preset in CutoffPreset}:
+        if form.text("time"):
+            raise LocalError('select "Those before the time below", or clear the time')
         return CutoffPreset(form.text("keep"))
     try:
         time_ms = int(datetime.fromisoformat(form.text("time")).timestamp() * 1000)

@@ -50,11 +50,11 @@ def backup_page(visit: Visit) -> Page:
     return Page("backup.html", is_required=visit.office.needs_backup, name=BACKUP_NAME)
 
 
-@routes.action("/backup/download", "Preparing the backup")
-def download_backup(form: Submission) -> Download:
-    archive = _archive(form.venue)
-    if form.office.needs_backup:
-        (form.venue / BACKUP_PENDING_FILE).write_bytes(_DOWNLOADED)
+@routes.page("/backup/download")
+def download_backup(visit: Visit) -> Download:
+    archive = _archive(visit.venue)
+    if visit.office.needs_backup:
+        (visit.venue / BACKUP_PENDING_FILE).write_bytes(_DOWNLOADED)
     return Download(BACKUP_NAME, "application/gzip", archive)
 
 

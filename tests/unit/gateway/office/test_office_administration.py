@@ -51,7 +51,7 @@ def test_new_event_insists_on_a_backup_that_restores(tmp_path):
         page = browser.get("/lists")
         assert browser.post("/devices/add", page.fields("/backup/confirm")).url.path == "/backup"
         assert "Download the backup first" in browser.submit(page, "/backup/confirm", stored="on").text
-        backup = browser.submit(page, "/backup/download").body
+        backup = browser.get("/backup/download").body
         assert browser.submit(browser.get("/"), "/backup/confirm", stored="on").url.path == "/lists"
         assert "<Lake>" not in browser.get("/").html
     with tarfile.open(fileobj=io.BytesIO(backup)) as archive:
@@ -116,6 +116,7 @@ def test_devices_are_retired_and_revoked_after_a_preview(browser, venue):
     links = browser.wait_for("/devices", "Bar B").links
     first, second = (browser.get(link) for link in links if link.startswith("/devices/remove"))
     assert "time of the theft" in browser.submit(first, "/devices/revoke", keep="before").text
+    assert "or clear the time" in browser.submit(first, "/devices/revoke", time="2027-07-10 22:15").text
     preview = browser.submit(first, "/devices/revoke", keep="before", time="2027-07-10 22:15")
     assert "rotate the key in Settings" in preview.text and "REVOKED" not in tapmesh(venue, "venue", "show")
     browser.confirm(preview)

@@ -103,7 +103,8 @@ def test_long_job_shows_progress_then_streams_its_file(browser, monkeypatch, tmp
     response = browser.http.post("/test", data=fresh_form(browser), headers={"origin": browser.origin})
     release.set()
     assert "Archiving" in response.text and "25%" in response.text
-    download = browser.get(response.url)
+    ready = browser.get(f"{response.url}&waited")
+    download = browser.get(next(link for link in ready.links if link.startswith("/job")))
     assert download.body == content and download.headers["content-disposition"].endswith("a%20%22b%22.zip")
 
 
