@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import EntryBatch, Genesis, parse_genesis
+from mesh.core.chain import EntryBatch, Genesis, parse_genesis, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
 from mesh.core.tables import Tables
@@ -75,7 +75,7 @@ class StoredState:
             genesis = self.geneses[log_id]
             if genesis.lane is Lane.MONEY and serial in {None, genesis.certificate.serial} and replay.uncovered():
                 with suppress(PeerError):
-                    for batch in replay.batches():
+                    for batch in _batches_up_to_head(replay):
                         self.views.fold(batch, genesis, self._node.untrusted_from.get(log_id))
 
     def held_seq(self, log_id: bytes) -> int:
@@ -123,6 +123,16 @@ class StoredState:
                     self.views.trust.contest(log_id, from_seq)
                 case _:
                     pass
+
+
+def _batches_up_to_head(replay: LogReplay) -> Iterator[EntryBatch]:
+    """Leave out what a running device has stored since the heads were read, because queries cannot reach it."""
+    head_seq = max(branch.head.seq for branch in replay.log.branches)
+    for batch in replay.batches():
+        if batch.last_seq <= head_seq:
+            yield batch
+        elif batch.first_seq <= head_seq:
+            yield validate_batch(batch.log_id, batch.entries[: head_seq - batch.first_seq + 1])
 
 
 @contextmanager
