@@ -144,7 +144,7 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
     if effect.uncorroborated:
         yield f"Of these, {_summarise_transactions(effect.uncorroborated, money)} are from before the cutoff."
         yield "They belong to double spends that no other device confirmed, so a thief may have forged them."
-        yield "If a clone made them, resolve those cases first: see 'tapmesh cases list'."
+        yield "If a clone made them, first resolve any case that is still open: see 'tapmesh cases list'."
     if any(tap.operation == Operation.SALE for tap in effect.invalidated):
         yield "The bar is still paid for these sales, from the suspense account. No wristband is charged."
     if any(tap.operation in {Operation.ISSUE, Operation.TOP_UP} for tap in effect.invalidated):
