@@ -27,13 +27,14 @@ CREATE TABLE claim (
     browser BLOB NOT NULL, submission BLOB NOT NULL, sealed BLOB NOT NULL
 );
 CREATE INDEX claim_of_wristband ON claim (wristband);
+CREATE TABLE erased (id BLOB PRIMARY KEY) WITHOUT ROWID;
 PRAGMA application_id={_APPLICATION_ID}; PRAGMA user_version={_SCHEMA_VERSION};
 """
 _ERASE: Final = """
 DELETE FROM claim WHERE number IN (
     SELECT earlier.number FROM claim AS erased JOIN claim AS earlier USING (wristband, original)
     WHERE erased.id = ? AND earlier.number <= erased.number
-)
+) RETURNING id
 """
 
 
@@ -99,12 +100,21 @@ class ClaimStore:
         return self._query(query, cursor, limit)
 
     def erase(self, ids: Iterable[bytes]) -> int:
-        """Delete claims with their earlier versions, which would otherwise apply again. Return the number deleted."""
-        before = self._db.total_changes()
+        """Delete claims with their earlier versions, which would otherwise apply again. Return the number deleted.
+
+        Their random ids are kept, so that another copy of the office can learn that it must not pay them.
+        """
+        count = 0
         with self._translating_errors(), self._db:
             for claim_id in ids:
-                self._db.execute(_ERASE, (claim_id,))
-        return self._db.total_changes() - before
+                deleted = self._query(_ERASE, claim_id)
+                self._db.executemany("INSERT OR IGNORE INTO erased VALUES (?)", [(claim_id,), *deleted])
+                count += len(deleted)
+        return count
+
+    def find_erased(self, ids: Iterable[bytes]) -> list[bytes]:
+        """Return those of the ids that an office has erased."""
+        return [claim_id for claim_id in ids if self._query("SELECT 1 FROM erased WHERE id = ?", claim_id)]
 
     def close(self) -> None:
         self._db.close()

@@ -15,7 +15,7 @@ from mesh.limits import CLAIMS_PER_REQUEST_MAX
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS
 
-OFFICE_ROUTES: Final = {"/office/claims": "GET", "/office/erase": "POST"}
+OFFICE_ROUTES: Final = {"/office/claims": "GET", "/office/erase": "POST", "/office/find-erased": "POST"}
 _CURSOR: Final = re.compile("[0-9]{1,18}")
 _CLAIM_ID: Final = re.compile("[0-9a-f]{32}")
 
@@ -28,7 +28,13 @@ def handle_office(request: Request, store: ClaimStore, token_hash: bytes) -> Res
         return _respond(HTTPStatus.UNAUTHORIZED, {"error": "the office's bearer token is required"})
     if request.method != (allowed := OFFICE_ROUTES[request.path]):
         return _respond(HTTPStatus.METHOD_NOT_ALLOWED, {"error": f"use {allowed}"}, allowed)
-    return _list(store, request.query.get("after", "0")) if allowed == "GET" else _erase(store, request.body)
+    if allowed == "GET":
+        return _list(store, request.query.get("after", "0"))
+    if (ids := _parse_ids(request.body)) is None:
+        return _respond(HTTPStatus.BAD_REQUEST, {"error": 'the body must be {"ids": [32 hexadecimal digits, ...]}'})
+    if request.path == "/office/erase":
+        return _respond(HTTPStatus.OK, {"erased": store.erase(ids)})
+    return _respond(HTTPStatus.OK, {"ids": [claim_id.hex() for claim_id in store.find_erased(ids)]})
 
 
 def _list(store: ClaimStore, after: str) -> Response:
@@ -40,16 +46,16 @@ def _list(store: ClaimStore, after: str) -> Response:
     return _respond(HTTPStatus.OK, {"claims": claims, "next": following})
 
 
-def _erase(store: ClaimStore, body: bytes) -> Response:
+def _parse_ids(body: bytes) -> list[bytes] | None:
     try:
         payload = json.loads(body)
     except (ValueError, RecursionError):
         payload = None
     match payload:
         case {"ids": list(ids)} if all(isinstance(one, str) and _CLAIM_ID.fullmatch(one) for one in ids):
-            return _respond(HTTPStatus.OK, {"erased": store.erase(map(bytes.fromhex, ids))})
+            return list(map(bytes.fromhex, ids))
         case _:
-            return _respond(HTTPStatus.BAD_REQUEST, {"error": 'the body must be {"ids": [32 hexadecimal digits, ...]}'})
+            return None
 
 
 def _respond(status: int, payload: dict[str, object], allow: str = "") -> Response:

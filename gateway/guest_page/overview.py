@@ -84,6 +84,9 @@ class Wording:
         ]
         dated.sort(key=lambda row: row[0])
         rows = [HistoryRow(what, self._time(ms), where, self._signed(delta)) for ms, what, where, delta in dated]
+        if statement.paid_before_minor:
+            paid = self._signed(-statement.paid_before_minor)
+            rows.append(HistoryRow(_("Already paid out for your previous wristband"), "", "", paid))
         if statement.unexplained_minor:
             missing = self._signed(statement.unexplained_minor)
             rows.append(HistoryRow(_("Transactions that have not arrived yet"), "", "", missing))

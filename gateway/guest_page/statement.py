@@ -28,7 +28,7 @@ from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.decisions import blocking_conflicts
 from mesh.views.wristbands.payouts import SignedPayout, paid_out_minor
-from mesh.views.wristbands.reissues import outgoing_reissues
+from mesh.views.wristbands.reissues import outgoing_reissues, paid_before_reissue_minor
 
 _NEARBY_ENTRIES: Final = 2
 """The entries after a tap that include its SALE, unless the order had further payments."""
@@ -79,7 +79,7 @@ class Movement:
 class Statement:
     wristband: bytes
     balance_minor: int
-    """Includes `unexplained_minor`, and is never negative: the venue bears an overdraft."""
+    """Allows for `unexplained_minor` and `paid_before_minor`, and is never negative: the venue bears an overdraft."""
     movements: tuple[Movement, ...]
     """Oldest first."""
     payouts: tuple[SignedPayout, ...] = ()
@@ -89,6 +89,8 @@ class Statement:
     """The net effect of those taps, if the wristband's newest record shows it."""
     is_blocked: bool = False
     is_replaced: bool = False
+    paid_before_minor: int = 0
+    """The amount that an offline till moved here, although the office had paid it out for the previous wristband."""
 
 
 class GuestLedger(VenueLedger):
@@ -115,16 +117,24 @@ class GuestLedger(VenueLedger):
             return None
         account = postings.account
         unexplained_minor = self._unexplained_minor(postings)
+        paid_before_minor = self._paid_before_minor(wristband, account)
         return Statement(
             wristband,
-            max(0, account.balance_minor + unexplained_minor),
+            max(0, account.balance_minor + unexplained_minor - paid_before_minor),
             tuple(sorted(self._movements(account), key=lambda movement: (movement.time_ms, -movement.delta_minor))),
             account.payouts,
             postings.has_holes,
             unexplained_minor,
             self._is_blocked(wristband, account),
             bool(outgoing_reissues(account)),
+            paid_before_minor,
         )
+
+    def _paid_before_minor(self, wristband: bytes, account: WristbandAccount) -> int:
+        if all(tx.operation != Operation.REISSUE for tx in account.counted):
+            return 0
+        predecessors = ReissueTracker(self._rows, self._logs, ()).predecessors(wristband, self._accounts.account)
+        return min(paid_before_reissue_minor(predecessors), max(0, account.balance_minor))
 
     def _movements(self, account: WristbandAccount) -> Iterator[Movement]:
         taps = [tx for tx in account.counted if tx.operation != CORRECTED and tx.amount_minor]

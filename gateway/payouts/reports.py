@@ -42,12 +42,15 @@ _REMEDIES: Final[dict[Reason, str]] = {
     Hold.BLOCKED: _CASES,
     Hold.DOUBLE_REISSUE: _CASES,
     Hold.MISSING_TAPS: "Sync the missing reader. If it is lost for good, add --allow-missing-taps.",
-    Hold.RIVAL_PAYOUT: "Export or cancel the other run; see 'tapmesh payouts list'.",
+    Hold.RIVAL_PAYOUT: "Export the other run, or sign a new one if it is cancelled; see 'tapmesh payouts list'.",
     Hold.PAYOUT_IN_DOUBT: "Check your bank statement, then use 'tapmesh payouts confirm' or 'cancel'.",
     Hold.OVERDRAWN: "The next run pays what is left.",
     ClaimHold.COMPETING: "See 'tapmesh payouts claims --competing', then use 'tapmesh payouts choose'.",
     ClaimHold.UNKNOWN_WRISTBAND: "Sync the office, or reject the claim.",
-    ClaimHold.REPLACED_WRISTBAND: "The guest must claim with the new wristband. Reject this claim.",
+    ClaimHold.REPLACED_WRISTBAND: (
+        "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
+        "or 'choose' a claim that you know is the guest's."
+    ),
     ClaimHold.NAME_NOT_LATIN: "Ask the guest how the bank spells the name, and import a new claim.",
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",
 }
@@ -57,6 +60,7 @@ _DIGITS_SHOWN: Final = 4
 
 def fetched_text(fetched: Fetched) -> str:
     text = f"Fetched {format_count(fetched.new, 'new claim')}; the guest page has {fetched.on_page:,}."
+    text += f" Rejected or erased at another copy of the office: {fetched.withdrawn:,}." if fetched.withdrawn else ""
     return text + (f" Skipped as damaged or invalid: {len(fetched.unreadable):,}." if fetched.unreadable else "")
 
 
@@ -65,6 +69,9 @@ def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
     yield f"{verb} {format_count(imported.new, 'new claim')}; already imported: {imported.known:,}."
     if count := imported.statuses[ClaimStatus.RETURNED]:
         yield f"Not paid again, because the transfer was returned: {count:,}. Correct the row, or raise its 'attempt'."
+    if paid := imported.already_paid:
+        numbers = ", ".join(map(wristband_number, paid[:_HELD_SHOWN_MAX])) + ", ..." * (len(paid) > _HELD_SHOWN_MAX)
+        yield f"WARNING: already paid out for another claim, and not paid again: {numbers}."
 
 
 def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency) -> list[str]:
@@ -203,6 +210,7 @@ def claim_documents(views: DeviceViews, claims: Iterable[StoredClaim], *, show_a
                 "time_ms": claim.time_ms,
                 "source": "page" if stored.from_page else "import",
                 "status": status,
+                "payout_state": STATE_LABELS[own[-1].state] if own else None,
                 "name": payee and payee.name,
                 "account": shown,
                 "payment_ids": [payout.id.hex() for payout in own],
@@ -216,7 +224,7 @@ def claims_lines(documents: Sequence[Document]) -> list[str]:
             one["wristband"],
             _local_time(one["time_ms"]),
             one["source"],
-            one["status"],
+            ", ".join(dict.fromkeys(filter(None, (one["status"], one["payout_state"])))),
             one["account"] or "donation",
             one["name"] or "",
         )

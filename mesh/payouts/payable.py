@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, TypeAlias
@@ -18,10 +18,9 @@ from mesh.views.wristbands.payouts import (
     SignedPayout,
     has_rivals,
     in_doubt_minor,
-    paid_out_minor,
     rivals_of,
 )
-from mesh.views.wristbands.reissues import outgoing_reissues, record_after_reissue
+from mesh.views.wristbands.reissues import outgoing_reissues, paid_before_reissue_minor, record_after_reissue
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.statement import (
     AccountStatement,
@@ -84,15 +83,15 @@ def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Pa
 
 
 def _assess(cards: WristbandsView, card: bytes, statement: AccountStatement) -> Payable:
-    account = cards.account(card)
+    account, predecessors = cards.account(card), cards.predecessors(card)
     reasons = {
         Hold.BLOCKED: _has_open_case(account),
         Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
         Hold.MISSING_TAPS: bool(statement.missing or statement.provisional_minor),
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
-        Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *_predecessors(cards, card))),
+        Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
     }
-    amount_minor = min(max(0, statement.movable_minor - _paid_before_reissue_minor(cards, card)), AMOUNT_MINOR_MAX)
+    amount_minor = min(max(0, statement.movable_minor - paid_before_reissue_minor(predecessors)), AMOUNT_MINOR_MAX)
     holds = tuple(hold for hold, applies in reasons.items() if applies)
     return Payable(card, amount_minor, holds, account.payouts, bool(outgoing_reissues(account)))
 
@@ -104,7 +103,7 @@ def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntr
     holds = set(_assess(cards, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
     if rivals_of(payout, cards.account(card).payouts):
         holds.add(Hold.RIVAL_PAYOUT)
-    elif statement.available_minor < _paid_before_reissue_minor(cards, card):
+    elif statement.available_minor < paid_before_reissue_minor(cards.predecessors(card)):
         holds.add(Hold.OVERDRAWN)
     return tuple(hold for hold in Hold if hold in holds)
 
@@ -146,21 +145,3 @@ def witness_record(views: DeviceViews, sealed: bytes) -> WitnessedRecord:
 def _has_open_case(account: WristbandAccount) -> bool:
     """A resolved case may leave the wristband blocked, but it has settled how much the guest is owed."""
     return any(find_resolution(account, conflict)[0] is None for conflict in blocking_conflicts(account))
-
-
-def _predecessors(cards: WristbandsView, card: bytes) -> Iterator[WristbandAccount]:
-    """Yield the accounts whose money valid reissues have moved to this one, directly or not."""
-    pending, seen = [card], {card}
-    while pending:
-        newer = pending.pop()
-        for old in sorted(cards.replaced_by_reissue(newer) - seen):
-            moved_here, account = {txn.entry_id for txn in cards.account(newer).counted}, cards.account(old)
-            if any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
-                seen.add(old)
-                pending.append(old)
-                yield account
-
-
-def _paid_before_reissue_minor(cards: WristbandsView, card: bytes) -> int:
-    """Sum the money that was both paid out and moved here, by an office and a till that did not know of each other."""
-    return sum(min(paid_out_minor(old.payouts), max(0, -old.balance_minor)) for old in _predecessors(cards, card))

@@ -15,7 +15,7 @@ from mesh.payouts.bank_files import SEPA_CURRENCY
 from mesh.payouts.claim import Claim
 from mesh.payouts.payable import HOLD_TEXTS, Hold, Payable, ReadEntry, assess_payable
 from mesh.payouts.runs import PayoutRefused
-from mesh.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
+from mesh.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.payouts.sepa_text import has_sepa_spelling
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
@@ -42,7 +42,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     **{hold: HOLD_TEXTS[hold] for hold in Hold},
     ClaimHold.COMPETING: "there are competing claims",
     ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
-    ClaimHold.REPLACED_WRISTBAND: "the balance was moved to a replacement wristband",
+    ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
     ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
 }
@@ -86,11 +86,13 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             continue
         claim, method = live[0], payout_method(live[0], currency)
         is_paid = any(payout.debit_minor for payout in payable.payouts)
+        # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
+        is_vouched_for = any(one.decision is Decision.CHOSEN for one in group if one.claim is claim)
         applies: dict[Reason, bool] = {
             **{hold: not (allow_missing_taps and hold is Hold.MISSING_TAPS) for hold in payable.holds},
             ClaimHold.COMPETING: statuses[claim.id] is ClaimStatus.COMPETING,
             ClaimHold.UNKNOWN_WRISTBAND: wristband not in known,
-            ClaimHold.REPLACED_WRISTBAND: payable.is_replaced and not payable.amount_minor,
+            ClaimHold.REPLACED_WRISTBAND: payable.is_replaced and not (payable.amount_minor and is_vouched_for),
             ClaimHold.NAME_NOT_LATIN: method is PayoutMethod.TRANSFER and not _has_latin_name(claim),
         }
         reasons = tuple(reason for reason, is_true in applies.items() if is_true)

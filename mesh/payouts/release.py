@@ -19,7 +19,7 @@ from mesh.payouts.commitments import Commitments
 from mesh.payouts.payable import release_holds, released_rivals
 from mesh.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config
 from mesh.payouts.runs import PayoutRefused, Run, short_id
-from mesh.payouts.selection import Decision, StoredClaim, by_wristband
+from mesh.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.number import wristband_number
@@ -95,11 +95,18 @@ class Exporter:
         for payout in run.in_state(PayoutState.PENDING):
             reasons: tuple[Reason, ...] = release_holds(views, payout, read_entry)
             reasons += (ClaimHold.WITHDRAWN,) if self._has_claim_ended(views, payout) else ()
+            reasons += (ClaimHold.COMPETING,) if self._has_competing_claims(views, payout.body.card) else ()
             if reasons:
                 left_out[payout] = HeldBack(payout.body.card, payout.body.amount_minor, reasons)
             else:
                 payable.append(payout)
         return payable, left_out
+
+    def _has_competing_claims(self, views: DeviceViews, card: bytes) -> bool:
+        claims = self._by_wristband.get(card, ())
+        if len(claims) < 2:
+            return False
+        return ClaimStatus.COMPETING in classify_claims(claims, views.cards.payouts.of(card)).values()
 
     def _has_claim_ended(self, views: DeviceViews, payout: SignedPayout) -> bool:
         claim_id, card = payout.body.claim, payout.body.card

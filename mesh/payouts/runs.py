@@ -93,10 +93,14 @@ def select_by_id(items: Mapping[bytes, _Item], text: str, noun: str, hint: str) 
 
 
 def released_payouts_beyond(views: DeviceViews, serial: int, cutoff: Mapping[bytes, Position]) -> list[SignedPayout]:
-    """Return the released payouts that would be in doubt if a device were revoked at `cutoff`."""
+    """Return the released payouts that would no longer debit their accounts if a device were revoked at `cutoff`.
+
+    They would be in doubt, or be ignored altogether if the cutoff also excludes the rules version that enables them.
+    """
     payouts = views.cards.payouts
-    released = {payout.id for payout in payouts.all() if payout.state is PayoutState.RELEASED}
+    released = [payout for payout in payouts.all() if payout.state is PayoutState.RELEASED]
     if not released:
         return []
     with views.trust.assuming(serial, cutoff):
-        return [payout for payout in payouts.all() if payout.id in released and payout.state is PayoutState.IN_DOUBT]
+        kept = {payout.id for payout in payouts.all() if payout.debit_minor}
+    return [payout for payout in released if payout.id not in kept]

@@ -14,7 +14,7 @@ from mesh.core.kinds import Operation
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
+from mesh.views.wristbands.reissues import find_duplicate_reissues, find_predecessors, record_after_reissue
 
 
 class ReissueTracker:
@@ -47,6 +47,10 @@ class ReissueTracker:
             tx.consumed: record_hash(record_after_reissue(self._logs.tap(tx).about))[:HASH_PREFIX_BYTES] for tx in moves
         }
         return bool(find_duplicate_reissues(wristband, account_of, replaces, after))
+
+    def predecessors(self, wristband: bytes, account_of: Callable[[bytes], WristbandAccount]) -> list[WristbandAccount]:
+        """Return the accounts that were moved to this wristband, directly or not."""
+        return list(find_predecessors(wristband, account_of, self._trace_predecessors(wristband)))
 
     def _trace_predecessors(self, wristband: bytes) -> dict[bytes, set[bytes]]:
         """Map this wristband and each predecessor to the wristbands that it replaced, and index the dependency."""

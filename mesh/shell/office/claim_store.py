@@ -18,7 +18,10 @@ CLAIMS_FILE: Final = "claims.db"
 _LAYOUT: Final = Layout(
     int.from_bytes(b"tapo"),
     1,
-    "CREATE TABLE claim (id BLOB PRIMARY KEY, sealed BLOB NOT NULL, from_page INTEGER NOT NULL, decision TEXT);",
+    """CREATE TABLE claim (
+        id BLOB PRIMARY KEY, sealed BLOB NOT NULL, from_page INTEGER NOT NULL, decision TEXT,
+        is_withdrawn INTEGER NOT NULL DEFAULT 0
+    );""",
 )
 _DECISIONS: Final[dict[object, Decision]] = {decision.value: decision for decision in Decision}
 
@@ -29,6 +32,11 @@ class ClaimStore:
 
     def ids(self) -> set[bytes]:
         return {cast("bytes", claim_id) for (claim_id,) in self._file.read("SELECT id FROM claim")}
+
+    def expected_on_page(self) -> set[bytes]:
+        """Return the ids of the page's claims, except those that are known to have been erased there."""
+        rows = self._file.read("SELECT id FROM claim WHERE from_page AND NOT is_withdrawn")
+        return {cast("bytes", claim_id) for (claim_id,) in rows}
 
     def load(self) -> list[StoredClaim]:
         """Decrypt all claims."""
@@ -42,12 +50,18 @@ class ClaimStore:
         """Store valid sealed claims by id. A claim that is already stored keeps its time and decision."""
         rows = [(claim_id, sealed, from_page) for claim_id, sealed in sealed_claims]
         with self._file.transaction():
-            self._file.db.executemany("INSERT OR IGNORE INTO claim VALUES (?, ?, ?, NULL)", rows)
+            self._file.db.executemany("INSERT OR IGNORE INTO claim VALUES (?, ?, ?, NULL, 0)", rows)
 
     def decide(self, decisions: Iterable[tuple[bytes, Decision]]) -> None:
         rows = [(decision.value, claim_id) for claim_id, decision in decisions]
         with self._file.transaction():
             self._file.db.executemany("UPDATE claim SET decision = ? WHERE id = ?", rows)
+
+    def withdraw(self, ids: Iterable[bytes]) -> None:
+        """Reject claims that have been erased on the page. They can still be chosen afterwards."""
+        rows = [(Decision.REJECTED.value, claim_id) for claim_id in ids]
+        with self._file.transaction():
+            self._file.db.executemany("UPDATE claim SET decision = ?, is_withdrawn = 1 WHERE id = ?", rows)
 
     def erase(self, ids: Iterable[bytes]) -> None:
         """Delete claims, and overwrite the space that they took."""

@@ -34,6 +34,8 @@ class Fetched:
     new: int
     unreadable: Sequence[bytes]
     """The ids of the claims that are damaged or invalid. They are not stored."""
+    withdrawn: int = 0
+    """The number of stored claims that another copy of the office has rejected or erased."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,8 @@ class Imported:
     known: int
     statuses: Counter[ClaimStatus]
     """Of all the list's claims. Empty after a dry run."""
+    already_paid: Sequence[bytes] = ()
+    """The wristbands of the new claims whose balance has gone to another claim."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,18 +57,26 @@ class Claims:
     page: GuestPageClient | None
 
     def fetch(self) -> Fetched:
-        """Store the page's new claims, all or none. They also stay on the page, for a restored office."""
+        """Store the page's new claims, all or none. They also stay on the page, for a restored office.
+
+        Claims that another copy of the office has taken off the page are rejected here too.
+        """
+        if self.page is None:
+            return Fetched(0, 0, ())
+        absent = self.store.expected_on_page()
         known, new, unreadable, count = self.store.ids(), list[tuple[bytes, bytes]](), list[bytes](), 0
-        for claim_id, sealed in self.page.fetch_claims() if self.page else ():
+        for claim_id, sealed in self.page.fetch_claims():
             count += 1
+            absent.discard(claim_id)
             if claim_id in known:
                 continue
             if self._is_valid(claim_id, sealed):
                 new.append((claim_id, sealed))
             else:
                 unreadable.append(claim_id)
+        self.store.withdraw(withdrawn := self.page.find_erased(sorted(absent)))
         self.store.add(new, from_page=True)
-        return Fetched(count, len(new), unreadable)
+        return Fetched(count, len(new), unreadable, len(withdrawn))
 
     def _is_valid(self, claim_id: bytes, sealed: bytes) -> bool:
         try:
@@ -87,7 +99,8 @@ class Claims:
             self.add(new)
             groups, payouts = by_wristband(self.store.load()), views.cards.payouts
             statuses.update(classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
-        return Imported(len(new), len(listed) - len(new), statuses)
+        paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
+        return Imported(len(new), len(listed) - len(new), statuses, list(paid))
 
     def choose(self, views: DeviceViews, name: str) -> tuple[Claim, list[Claim]]:
         """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones."""
@@ -132,6 +145,7 @@ class Claims:
         ]
         if self.page and unpaid:
             self.page.erase_claims(unpaid)
+            self.store.withdraw(unpaid)
 
     def erase(self, views: DeviceViews, numbers: Collection[str] | None, paid_before_ms: int | None = None) -> int:
         """Delete all claims of these wristbands, or of all if None, here and on the page. Return their number.
@@ -155,6 +169,12 @@ class Claims:
             self.page.erase_claims(sorted(ids))  # First, or the next fetch would bring them back.
         self.store.erase(ids)
         return len(ids)
+
+
+def _was_paid_for_another(views: DeviceViews, claim: Claim) -> bool:
+    payouts = views.cards.payouts.of(claim.wristband)
+    paid = {payout.body.claim for payout in payouts if payout.state is PayoutState.RELEASED}
+    return bool(paid) and claim.id not in paid and views.cards.account(claim.wristband).balance_minor <= 0
 
 
 def _was_paid_before(views: DeviceViews, card: bytes, time_ms: int) -> bool:

@@ -72,6 +72,17 @@ class GuestPageClient:
                     raise self._invalid_response()
         return erased
 
+    def find_erased(self, ids: Iterable[bytes]) -> list[bytes]:
+        """Return those of the ids that any copy of the office has erased from the page."""
+        remaining, erased = iter(ids), list[bytes]()
+        while batch := {claim_id.hex(): claim_id for claim_id in islice(remaining, CLAIMS_PER_REQUEST_MAX)}:
+            match self._request("POST", "office/find-erased", json.dumps({"ids": list(batch)})):
+                case {"ids": list(found)} if all(isinstance(one, str) and one in batch for one in found):
+                    erased += (batch[one] for one in found)
+                case _:
+                    raise self._invalid_response()
+        return erased
+
     def _parse_claim(self, item: object) -> tuple[bytes, bytes]:
         match item:
             case {"id": str(claim_id), "sealed": str(sealed)}:

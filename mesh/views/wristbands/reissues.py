@@ -10,7 +10,7 @@ proves that it knew of the first reissue by consuming :func:`record_after_reissu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from mesh.core.tables import Table
@@ -18,6 +18,7 @@ from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
 from mesh.views.wristbands.decisions import unblocking_decisions
+from mesh.views.wristbands.payouts import paid_out_minor
 
 
 def record_after_reissue(replaced: bytes) -> bytes:
@@ -30,6 +31,28 @@ def record_after_reissue(replaced: bytes) -> bytes:
 def outgoing_reissues(account: WristbandAccount) -> list[Transaction]:
     """Return the reissues that moved this account to other wristbands."""
     return [txn for txn in account.counted if txn.operation == MOVED_AWAY]
+
+
+def find_predecessors(
+    card: bytes,
+    account_of: Callable[[bytes], WristbandAccount],
+    replaces: Mapping[bytes, Collection[bytes]] | Table[set[bytes]],
+) -> Iterator[WristbandAccount]:
+    """Yield the accounts whose money valid reissues have moved to this one, directly or not."""
+    pending, seen = [card], {card}
+    while pending:
+        newer = pending.pop()
+        for old in sorted(set(replaces.get(newer) or ()) - seen):
+            moved_here, account = {txn.entry_id for txn in account_of(newer).counted}, account_of(old)
+            if any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
+                seen.add(old)
+                pending.append(old)
+                yield account
+
+
+def paid_before_reissue_minor(predecessors: Iterable[WristbandAccount]) -> int:
+    """Sum the money that was both paid out and moved on, by an office and a till that did not know of each other."""
+    return sum(min(paid_out_minor(old.payouts), max(0, -old.balance_minor)) for old in predecessors)
 
 
 def find_duplicate_reissues(

@@ -59,7 +59,7 @@ class WristbandStanding:
     is_rejected_copy: bool = False
     """True if a manager unblocked another copy of the wristband, and not the one that has the presented record."""
     is_paid_out: bool = False
-    """True if the balance was paid to a bank account or donated."""
+    """True if the balance was paid to a bank account or donated, from this wristband or one that it replaced."""
     in_doubt_minor: int = 0
     """The sum of the bank payouts that may have been paid, although they are untrusted."""
     at_risk_minor: int = field(default=0, compare=False)

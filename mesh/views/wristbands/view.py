@@ -54,7 +54,12 @@ from mesh.views.wristbands.packed_transactions import (
     may_fork,
 )
 from mesh.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
-from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
+from mesh.views.wristbands.reissues import (
+    find_duplicate_reissues,
+    find_predecessors,
+    paid_before_reissue_minor,
+    record_after_reissue,
+)
 from mesh.views.wristbands.risk import assess_at_reader
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.state import POSITION, AbortRef, WristbandState
@@ -446,6 +451,10 @@ class WristbandsView:
             return []
         return find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
 
+    def predecessors(self, card: bytes) -> list[WristbandAccount]:
+        """Return the accounts whose money valid reissues have moved to this wristband, directly or not."""
+        return list(find_predecessors(card, self.account, self._state.replaces))
+
     def all_conflicts(self) -> list[Conflict]:
         """Return the venue's conflicts, including those that a manager unblocked, ordered by wristband id."""
         cards = self.conflict_candidates()
@@ -482,7 +491,7 @@ class WristbandsView:
             sibling=None if sibling is None else self.ref(card, sibling),
             replaced_by=None if moved is None else self.ref(card, moved),
             is_rejected_copy=is_rejected,
-            is_paid_out=paid_out_minor(account.payouts) > 0,
+            is_paid_out=paid_out_minor(account.payouts) + paid_before_reissue_minor(self.predecessors(card)) > 0,
             in_doubt_minor=in_doubt_minor(account.payouts),
             at_risk_minor=sum(risk.at_risk_minor for risk in assess_at_reader(account).values()) if conflicts else 0,
         )

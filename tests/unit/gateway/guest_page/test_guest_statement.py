@@ -78,6 +78,16 @@ def test_replaced_wristband_cannot_claim_even_a_late_credit(event, guest):
     assert "Moved from your previous wristband" in guest.sign_in(new).text and "claim" in guest.page.forms
 
 
+def test_replacement_does_not_offer_a_balance_that_was_already_paid_out(event, guest):
+    guest.claim()
+    event.release(event.pay(*event.claims(), 3700))
+    (new := Wristband(event.venue, 2)).reissue(event.till, event.band, 3700)
+    new.top_up(event.till, 500)
+    event.upload()
+    assert "Already paid out for your previous wristband −37.00" in guest.sign_in(new).text
+    assert " 5.00 EUR" in guest.page.text
+
+
 def test_cloned_wristband_is_blocked_but_may_claim(event, guest):
     event.band.clone().sell(event.bar, 3000)
     event.band.sell(event.bar, 200)

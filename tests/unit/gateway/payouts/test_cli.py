@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import sqlite3
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
@@ -17,6 +19,7 @@ from mesh.shell.office.payouts import DirectoryOffice
 from mesh.shell.service.night import open_holdings
 from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
+from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, GuestEvent, create_office, serving
 from tests.support.processes.programs import unwrap
 
@@ -159,6 +162,59 @@ def test_cancelling_keeps_the_claim_and_a_claim_rejected_after_signing_is_left_o
     ended.run("reject", ended.claims()["3000"]["claim"])
     assert "Left out and cancelled: 1 wristband, EUR 37.00" in ended.export()
     assert ended.run("list").count("cancelled 1 EUR 37.00") == 2
+
+
+def test_a_claim_that_competes_with_a_signed_one_stops_its_export(ended):
+    ended.import_rows(f"A Thief,{OTHER_IBAN}")
+    ended.json("run", "--sign")
+    ended.import_rows(f"Ann,{IBAN}")
+    assert "competing, signed" in ended.run("claims")
+    assert "EUR 37.00 There are competing claims" in ended.export()
+    assert list(ended.venue.with_name("bank").iterdir()) == []
+
+
+def test_importing_a_claim_for_a_balance_that_went_to_another_warns(ended):
+    ended.import_rows(f"A Thief,{OTHER_IBAN}")
+    ended.json("run", "--sign")
+    ended.export()
+    assert f"already paid out for another claim, and not paid again: {ended.number}" in ended.import_rows(f"Ann,{IBAN}")
+
+
+def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk):
+    event = desk.event
+    Wristband(event.venue, 2).reissue(event.till, event.band, 32_00)
+    desk.receive_logs()
+    desk.import_rows(f"A Finder,{IBAN}")
+    (held,) = desk.json("run")["held_back"]
+    assert (held["amount_minor"], held["reasons"]) == (5_00, ["replaced_wristband"])
+    desk.run("choose", desk.claims()["3000"]["claim"])
+    assert desk.json("run")["total_minor"] == 5_00
+
+
+@pytest.mark.full
+def test_a_restored_office_learns_from_the_page_which_claims_were_rejected(ended):
+    event, store = ended.event.open_page(), ended.venue / "claims.db"
+    Guest(event).claim(OTHER_IBAN, "A Thief")
+    with serving(event.server) as page:
+        ended.run("fetch", "--page", page)
+        backup, claim = store.read_bytes(), ended.claims()["2606"]["claim"]
+        ended.run("reject", claim, "--page", page)
+        store.write_bytes(backup)
+        assert ended.json("run")["total_minor"] == 37_00, "the backup predates the rejection"
+        assert ended.json("run", "--page", page)["payments"] == []
+        ended.run("choose", claim, "--page", page)
+        assert ended.json("run", "--page", page)["total_minor"] == 37_00, "a rejection can still be undone"
+
+
+@pytest.mark.full
+def test_claims_that_the_page_has_merely_lost_are_still_paid(ended):
+    event = ended.event.open_page()
+    Guest(event).claim()
+    with serving(event.server) as page:
+        ended.run("fetch", "--page", page)
+        with closing(sqlite3.connect(event.directory / "page/claims.db")) as db, db:
+            db.execute("DELETE FROM claim")
+        assert ended.json("run", "--page", page)["total_minor"] == 37_00
 
 
 def test_a_cutoff_must_cover_exported_payouts_unless_they_are_put_in_doubt(desk):

@@ -15,6 +15,7 @@ from mesh.entries.bank_payout import (
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS
 from mesh.payouts.payable import Hold, released_rivals
+from mesh.payouts.runs import released_payouts_beyond
 from mesh.views.wristbands.payouts import PayoutState
 from mesh.views.wristbands.statement import account_statement
 from tests.support.factory import LogWriter, Wristband
@@ -51,6 +52,14 @@ def test_payouts_need_the_rules_version():
     assert (scene.balance(), scene.states()) == (8000, {})
     scene.edit(rules=RULES_BANK_PAYOUTS)
     assert scene.balance() == 0
+
+
+def test_a_cutoff_before_the_rules_version_is_reported_as_excluding_the_payouts():
+    scene = PayoutScene(rules=RULES_DECISIONS)
+    scene.edit(rules=RULES_BANK_PAYOUTS)
+    scene.release(payout := scene.pay(scene.guest))
+    excluded = released_payouts_beyond(scene.replica().views, scene.office.device.certificate.serial, {})
+    assert [one.id for one in excluded] == [payout.id]
 
 
 def test_only_a_manager_can_pay_out(scene):
@@ -147,8 +156,17 @@ def test_money_that_an_offline_till_reissued_is_not_paid_out_again(scene):
     new.top_up(scene.till, 500)
     newest.reissue(scene.till, new, 8500)
     assert offer(scene, newest) == (500,)
+    assert scene.replica().standing(newest).is_paid_out, "or a till would pay it again in cash"
     assert scene.holds(scene.pay(newest)) == ()
     assert offer(scene, newest) == (0,)
+
+
+def test_a_replacement_is_accepted_again_once_the_earlier_transfer_is_returned(scene):
+    scene.release(payout := scene.pay(scene.guest))
+    (new := Wristband(VENUE, 3)).reissue(scene.till, scene.guest, 8000)
+    scene.reverse(payout, RETURNED)
+    assert (offer(scene), offer(scene, new)) == ((0,), (8000,))
+    assert not scene.replica().standing(new).is_paid_out
 
 
 def test_a_cash_payout_that_arrives_before_the_release_holds_it_back(scene):
