@@ -82,6 +82,7 @@ class Station:
         process = self.process = SimProcess(self._world, self.enrolled, self.storage, "main", self._rng)
         self.node, self.views, self.own_logs = process.node, process.views, process.own_logs
         self.trust, self.cards, self.devices = self.views.trust, self.views.cards, self.views.devices
+        self.venue = self.views.venue
         process.clock_offset_ms = self.clock_offset_ms
         process.start()
         if self.certificate.roles & SELLING:
