@@ -143,13 +143,18 @@ def cancel_run(office: Office, name: str, *, not_submitted: bool = False) -> lis
 
 
 def confirm_run(office: Office, name: str) -> Run:
-    """Sign a revoked manager's release again, so that its payouts count as paid. Return the run as it was before."""
+    """Sign a revoked manager's release again, so that its payouts count as paid. Return the run as it was before.
+
+    The payouts that the release left out are cancelled again, because the cutoff may have excluded their cancellation.
+    """
     with office.holdings() as holdings:
         run = _select(holdings, name)
     if not run.releases:
         raise PayoutRefused(f"run {run.name} was never exported. Cancel it with 'tapmesh payouts cancel {run.name}'")
     if run.needs_confirmation:
-        office.append(_releases(dict.fromkeys(release.body for release in run.releases)))
+        left_out = [payout for payout in run.in_state(PayoutState.IN_DOUBT) if not payout.was_released]
+        releases = dict.fromkeys(release.body for release in run.releases)
+        office.append([*_reversals(left_out, ReversalReason.CANCELLED), *_releases(releases)])
     return run
 
 

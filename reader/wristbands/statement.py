@@ -209,5 +209,6 @@ def statement_for_refusal(
         return EMPTY_STATEMENT
     account = account_of(presented)
     is_moved = refusal.reason in {DeclineReason.REPLACED, DeclineReason.PAID_OUT} and account.movable_minor <= 0
-    is_rejected = presented.standing is not None and presented.standing.is_rejected_copy
-    return EMPTY_STATEMENT if is_moved or is_rejected else account
+    standing = presented.standing
+    is_futile = standing is not None and (standing.is_rejected_copy or standing.is_predecessor_paid_out)
+    return EMPTY_STATEMENT if is_moved or is_futile else account

@@ -60,7 +60,9 @@ class WristbandStanding:
     """True if a manager unblocked another copy of the wristband, and not the one that has the presented record."""
     is_paid_out: bool = False
     """True if the balance was paid to a bank account or donated, from this wristband or one that it replaced."""
+    is_predecessor_paid_out: bool = False
+    """True in the second case, in which a further replacement would be declined too."""
     in_doubt_minor: int = 0
-    """The sum of the bank payouts that may have been paid, although they are untrusted."""
+    """The sum of its own and its predecessors' bank payouts that may have been paid, although they are untrusted."""
     at_risk_minor: int = field(default=0, compare=False)
     """The amount at risk in the open cases of a blocked wristband (:mod:`mesh.views.wristbands.risk`)."""

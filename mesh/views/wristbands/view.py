@@ -484,6 +484,8 @@ class WristbandsView:
             others = [txn for txn in others if txn.written not in rejected]
         sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
         conflicts = tuple(self._conflict(old, branches) for old, branches in self._blocking(card, account))
+        predecessors = self.predecessors(card)
+        is_predecessor_paid_out = paid_before_reissue_minor(predecessors) > 0
         return WristbandStanding(
             status=WristbandStatus.HELD if conflicts else WristbandStatus.OPEN,
             conflicts=conflicts,
@@ -491,8 +493,9 @@ class WristbandsView:
             sibling=None if sibling is None else self.ref(card, sibling),
             replaced_by=None if moved is None else self.ref(card, moved),
             is_rejected_copy=is_rejected,
-            is_paid_out=paid_out_minor(account.payouts) + paid_before_reissue_minor(self.predecessors(card)) > 0,
-            in_doubt_minor=in_doubt_minor(account.payouts),
+            is_paid_out=is_predecessor_paid_out or paid_out_minor(account.payouts) > 0,
+            is_predecessor_paid_out=is_predecessor_paid_out,
+            in_doubt_minor=sum(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
             at_risk_minor=sum(risk.at_risk_minor for risk in assess_at_reader(account).values()) if conflicts else 0,
         )
 

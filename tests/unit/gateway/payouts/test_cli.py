@@ -14,6 +14,7 @@ from gateway.settlement_api import OfferedBatch
 from mesh.cli import main
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind
+from mesh.entries.bank_payout import ReversalReason
 from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.shell.office.payouts import DirectoryOffice
 from mesh.shell.service.night import open_holdings
@@ -220,6 +221,8 @@ def test_claims_that_the_page_has_merely_lost_are_still_paid(ended):
 def test_a_cutoff_must_cover_exported_payouts_unless_they_are_put_in_doubt(desk):
     event = desk.event
     claim = SimpleNamespace(id=bytes(16), wristband=event.band.card, payee=IBAN)
+    left_out = SimpleNamespace(id=bytes(16), wristband=event.issue(2, 9_00).card, payee=IBAN)
+    event.reverse(event.pay(left_out, 9_00), ReversalReason.CANCELLED)
     event.release(event.pay(claim, 37_00))
     desk.receive_logs()
     desk.import_rows(f"Ann,{IBAN}")
@@ -234,6 +237,7 @@ def test_a_cutoff_must_cover_exported_payouts_unless_they_are_put_in_doubt(desk)
     assert desk.json("run")["held_back"][0]["reasons"] == ["payout_in_doubt"]
     assert "Confirmed" in desk.run("confirm", "00000000")
     assert desk.json("run")["nothing_due"] == 1
+    assert {payout["state"] for payout in desk.json("list", "00000000")["payouts"]} == {"released", "cancelled"}
 
 
 def test_more_entries_than_fit_one_batch_are_appended(desk):

@@ -169,6 +169,14 @@ def test_a_replacement_is_accepted_again_once_the_earlier_transfer_is_returned(s
     assert not scene.replica().standing(new).is_paid_out
 
 
+def test_a_payout_in_doubt_follows_the_money_to_a_replacement(scene):
+    scene.release(scene.pay(scene.guest, by=scene.deputy), by=scene.deputy)
+    (new := Wristband(VENUE, 3)).reissue(scene.till, scene.guest, 8000)
+    assert scene.replica().standing(new).is_predecessor_paid_out
+    scene.revoke_deputy(0)
+    assert scene.replica().standing(new).in_doubt_minor == 8000
+
+
 def test_a_cash_payout_that_arrives_before_the_release_holds_it_back(scene):
     payout = scene.pay(scene.guest)
     scene.guest.tap(scene.till, Operation.PAYOUT, 8000)
