@@ -28,7 +28,7 @@ from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.decisions import blocking_conflicts
 from mesh.views.wristbands.payouts import SignedPayout, paid_out_minor
-from mesh.views.wristbands.reissues import outgoing_reissues, paid_before_reissue_minor
+from mesh.views.wristbands.reissues import outgoing_reissues
 
 _NEARBY_ENTRIES: Final = 2
 """The entries after a tap that include its SALE, unless the order had further payments."""
@@ -117,7 +117,7 @@ class GuestLedger(VenueLedger):
             return None
         account = postings.account
         unexplained_minor = self._unexplained_minor(postings)
-        paid_before_minor = self._paid_before_minor(wristband, account)
+        paid_before_minor = self.paid_before_reissue(wristband, account)
         return Statement(
             wristband,
             max(0, account.balance_minor + unexplained_minor - paid_before_minor),
@@ -129,12 +129,6 @@ class GuestLedger(VenueLedger):
             bool(outgoing_reissues(account)),
             paid_before_minor,
         )
-
-    def _paid_before_minor(self, wristband: bytes, account: WristbandAccount) -> int:
-        if all(tx.operation != Operation.REISSUE for tx in account.counted):
-            return 0
-        predecessors = ReissueTracker(self._rows, self._logs, ()).predecessors(wristband, self._accounts.account)
-        return min(paid_before_reissue_minor(predecessors), max(0, account.balance_minor))
 
     def _movements(self, account: WristbandAccount) -> Iterator[Movement]:
         taps = [tx for tx in account.counted if tx.operation != CORRECTED and tx.amount_minor]

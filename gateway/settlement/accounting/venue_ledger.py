@@ -26,6 +26,7 @@ from gateway.settlement.accounting.rebuild import (
     has_current_stock,
     replay_entries,
 )
+from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows, OrderRow, RefusedForkRow
 from gateway.settlement.accounting.sales_journal import RegisterShift, SalesJournalReader
 from gateway.settlement.accounting.stock import LedgerStock, ProductStock, ShopOrderRequest, read_movements
@@ -50,10 +51,12 @@ from mesh.views.monitoring.open_bars import OpenBar
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.register.sales import product_names
+from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.cases import assess_cases, read_tap
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
+from mesh.views.wristbands.reissues import paid_before_reissue_minor
 
 _UNLIMITED: Final = 2**63 - 1
 
@@ -423,6 +426,14 @@ class VenueLedger:
             return {wristband: balance for wristband, balance in balances if balance}
         overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}
         return dict(self._rows.creditors(_UNLIMITED)) | overdrawn
+
+    def paid_before_reissue(self, wristband: bytes, account: WristbandAccount | None = None) -> int:
+        """Return the part of a balance that an offline till moved here, although the office had paid it out."""
+        account = account or self._accounts.account(wristband)
+        if all(tx.operation != Operation.REISSUE for tx in account.counted):
+            return 0
+        predecessors = ReissueTracker(self._rows, self._logs, ()).predecessors(wristband, self._accounts.account)
+        return min(paid_before_reissue_minor(predecessors), max(0, account.balance_minor))
 
     def left_on_wristbands(self, limit: int) -> list[tuple[bytes, int]]:
         """Return (wristband id, balance) for the `limit` largest balances."""

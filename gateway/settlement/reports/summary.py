@@ -54,6 +54,8 @@ class ClosingSummary:
     """Returned transfers. They are owed again, or were paid again."""
     in_doubt_minor: int
     """Untrusted payouts, which a bank may have made. They count as owed."""
+    paid_before_reissue_minor: int
+    """Paid out, and also moved to a replacement that has not spent it. It counts as both owed and lost."""
     unsynced_debits_minor: int
     unsynced_credits_minor: int
     """Both are lower bounds for the taps that wristbands show and the ledger lacks. They are in no other amount."""
@@ -87,7 +89,8 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         raise LocalError(f"the summary is not available: {REBUILD_NEEDED}")
     totals, takings = ledger.totals(scan=False), sum_takings(ledger.takings().hours.values())
     risk, accounts = total_risk(ledger, totals, ledger.conflicts(ENTRY_SEQ_MAX)), totals.accounts
-    balances = [balance for balance in ledger.wristband_balances().values() if balance > 0]
+    all_balances = ledger.wristband_balances()
+    balances = [balance for balance in all_balances.values() if balance > 0]
     untrusted_minor, missing = ledger.untrusted_top_ups(), ledger.missing_taps(LISTED_MAX)
     by_state = Counter[PayoutState]()
     for payout in ledger.payouts.all():
@@ -111,10 +114,18 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         pending_minor=by_state[PayoutState.PENDING],
         returned_minor=by_state[PayoutState.RETURNED],
         in_doubt_minor=by_state[PayoutState.IN_DOUBT],
+        paid_before_reissue_minor=_paid_before_reissue(ledger, all_balances),
         unsynced_debits_minor=sum(one.spent_minor for one in missing),
         unsynced_credits_minor=sum(one.put_on_minor for one in missing),
         finality=ledger.finality(),
     )
+
+
+def _paid_before_reissue(ledger: VenueLedger, balances: Mapping[bytes, int]) -> int:
+    """Such a reissue overdraws the old account. That is rare, so most summaries need not read every account."""
+    if not any(balance < 0 and wristband in ledger.payouts for wristband, balance in balances.items()):
+        return 0
+    return sum(ledger.paid_before_reissue(wristband) for wristband, balance in balances.items() if balance > 0)
 
 
 def summary_fields(summary: ClosingSummary) -> dict[str, object]:
@@ -173,6 +184,7 @@ def _information_lines(summary: ClosingSummary, money: MoneyFormat) -> Iterator[
         "Payouts signed, but not yet exported": summary.pending_minor,
         "Transfers returned by the bank": summary.returned_minor,
         "Payouts in doubt, counted as owed": summary.in_doubt_minor,
+        "Reissued after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
         "At risk in open cases": summary.at_risk_minor,
         "Debits not synced, still counted as owed": summary.unsynced_debits_minor,
         "Credits not synced, not counted as owed": summary.unsynced_credits_minor,

@@ -50,6 +50,19 @@ def test_late_taps_are_posted_after_a_restart(tmp_path):
     assert post() == (8300, 0, [])
 
 
+def test_summary_lists_the_unspent_part_of_a_reissue_after_a_payout(tmp_path):
+    scene = PayoutScene()
+    scene.release(scene.pay(scene.guest))
+    with closing(SqliteLedger(tmp_path / DATABASE_FILE, VENUE.root)) as ledger:
+        ledger.accept(uploads(scene.logs))
+        assert closing_summary(ledger).paid_before_reissue_minor == 0
+        (replacement := Wristband(VENUE, 3)).reissue(scene.till, scene.guest, 8000)
+        replacement.sell(scene.bar_c, 700)
+        ledger.accept(uploads(scene.logs))
+        summary = closing_summary(ledger)
+    assert (summary.paid_before_reissue_minor, summary.lost_minor, summary.difference_minor) == (7300, 8000, 0)
+
+
 def test_payouts_are_posted_when_the_rules_are_raised_and_until_their_manager_is_revoked(tmp_path):
     scene, posted = PayoutScene(rules=RULES_DECISIONS), []
     steps = (
