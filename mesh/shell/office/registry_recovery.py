@@ -25,7 +25,7 @@ from mesh.shell.devices.device import Device
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, open_authority
 from mesh.shell.office.join_codes import open_office
 from mesh.shell.office.manager import open_manager
-from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin, record_location
+from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin, has_recovered_before, record_location
 from mesh.shell.system.lock import StoreInUse
 
 
@@ -68,9 +68,11 @@ def recover_registry(venue: Path, device: Device, *, has_synced: bool = False) -
     )
     key_file = authority.directory / ROOT_KEY_FILE
     origin = detect_origin(key_file)
-    if origin is AuthorityOrigin.HERE or (
-        origin is AuthorityOrigin.COPY and not (has_synced or _has_forgotten_logs(device))
-    ):
+    if origin is AuthorityOrigin.HERE:
+        return recovery
+    # After an earlier recovery, the forgotten logs may have come with the backup, and so prove no sync.
+    has_caught_up = has_synced or (_has_forgotten_logs(device) and not has_recovered_before(key_file))
+    if origin is AuthorityOrigin.COPY and not has_caught_up:
         return recovery
     if origin is AuthorityOrigin.COPY or _has_forgotten_logs(device):
         recovery = replace(recovery, voided_codes=open_office(venue).void_unused(), was_restored=True)

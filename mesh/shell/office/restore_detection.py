@@ -43,7 +43,12 @@ def detect_origin(key_file: Path) -> AuthorityOrigin:
 
 def was_copied(key_file: Path) -> bool:
     """Return True if this authority was ever restored or copied, even if it has caught up since."""
-    return detect_origin(key_file) is AuthorityOrigin.COPY or len(_recorded_times(key_file)) > 1
+    return detect_origin(key_file) is AuthorityOrigin.COPY or has_recovered_before(key_file)
+
+
+def has_recovered_before(key_file: Path) -> bool:
+    """Return True if this authority, or one that it was copied from, was a copy that caught up."""
+    return len(_recorded_times(key_file)) > 1
 
 
 def record_location(key_file: Path) -> None:

@@ -17,7 +17,8 @@ from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import AuthorityRestored
 from mesh.shell.office.join_codes import open_office
-from mesh.shell.office.registry_recovery import confirm_moved, recover_from_manager
+from mesh.shell.office.manager import open_manager
+from mesh.shell.office.registry_recovery import confirm_moved, recover_from_manager, recover_registry
 from mesh.shell.office.revoke import AmbiguousDeviceName, CutoffPreset, retire, revoke
 from mesh.shell.office.venue import NotIssued, build_bootstrap, enrol
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
@@ -99,6 +100,20 @@ async def test_recovery_voids_codes_issued_before_the_backup(event):
     assert learned.voided_codes == ("Bar B",)
     assert event.invite("Bar A", "Bar B") == {"Bar A": JoinCodeStatus.JOINED}
     assert (await recover_from_manager(event.office)).voided_codes == (), "the new code stays good"
+
+
+async def test_second_restore_does_not_take_the_first_recovery_for_a_sync(event):
+    event.back_up()
+    await event.enrol("Bar A")
+    await event.sync()
+    assert (await recover_from_manager(event.office)).was_restored
+    again = shutil.copytree(event.office, event.directory / "again")
+    assert not (await recover_from_manager(again)).was_restored
+    with pytest.raises(AuthorityRestored):
+        event.invite("Bar B", venue=again)
+    async with open_manager(again) as device:
+        assert recover_registry(again, device, has_synced=True).was_restored
+    assert (await event.enrol("Bar B", again)).name == "Bar B"
 
 
 @pytest.mark.full
