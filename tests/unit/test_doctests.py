@@ -1,14 +1,18 @@
 """The examples in the source's docstrings produce the output that they show."""
 
 import doctest
+import re
 from importlib import import_module
 
 import pytest
 
 from tests.support.paths import TREE
 
+EXAMPLE = re.compile(rb"(?m)^ *>>> ")
 PATHS = sorted(path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py"))
-MODULES = [".".join(path.relative_to(TREE).with_suffix("").parts) for path in PATHS if b">>> " in path.read_bytes()]
+MODULES = [
+    ".".join(path.relative_to(TREE).with_suffix("").parts) for path in PATHS if EXAMPLE.search(path.read_bytes())
+]
 
 
 @pytest.mark.parametrize("name", MODULES)
