@@ -17,6 +17,7 @@ import trio
 
 from gateway.office.confirmations import ListConfirmations, list_versions
 from gateway.office.progress import describe_failure
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
@@ -38,7 +39,8 @@ COMPARE_S: Final = 2.0
 REPUBLISH_S: Final = 60.0
 RESUME_S: Final = 0.7
 """A command opens the manager several times in a row. The sync resumes once it has been free for this long."""
-ZONE_VISIT_S: Final = 8.0
+ZONE_VISIT_S: Final = 12.0
+"""Longer than the ban and the backoff that follow dialling a device from another zone."""
 RETRY_S: Final = 5.0
 ROUND_S_MAX: Final = 600.0
 _SAVE_S: Final = 30.0
@@ -163,11 +165,17 @@ class BackgroundSync:
                 peers = device.node.status(trio.current_time()).peers
                 recover_registry(self._venue, device, has_synced=any(peer.in_step for peer in peers))
                 zone = self._next_zone(device)
-                if zone != device.node.zone and not any(Role.GATEWAY in peer.peer.roles for peer in peers):
+                if zone != device.node.zone and not self._should_stay(device, [peer.peer for peer in peers]):
                     await network.move(zone)
                 move_at = trio.current_time() + ZONE_VISIT_S
             network.on_found = lambda peer: self._zones_seen.update({peer.node: peer.zone})
             await trio.sleep(POLL_S)
+
+    def _should_stay(self, device: Device, linked: list[DeviceCertificate]) -> bool:
+        """A gateway relays every zone that it discovers, but a device given by its address may be unknown to it."""
+        if not any(Role.GATEWAY in peer.roles for peer in linked):
+            return False
+        return len(linked) >= len(self._settings.peers) or device.node.backlog(trio.current_time()) is not None
 
     def _has_latecomers(self, device: Device) -> bool:
         """Return True, at intervals, if a bar on this network has not confirmed the lists."""

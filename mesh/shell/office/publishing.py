@@ -136,7 +136,11 @@ class PublishingRound:
                 await distribute_missing_keys(
                     self._device
                 )  # What the peer knew may show that the bundle key has to be repaired.
-            deadline = trio.current_time() + next_s
+            deadline = trio.current_time() + (first_s if self._may_be_banned() else next_s)
+
+    def _may_be_banned(self) -> bool:
+        """A device given by its address is dialled from every zone, and refuses us for a while after a wrong one."""
+        return len(self.reached) < len(self._network.settings.peers) and len(set(self._zones())) > 1
 
     async def _next_confirmation(self) -> str:
         peer = None
