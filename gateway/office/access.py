@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import hmac
 from typing import Final
-from urllib.parse import urlsplit
 
 from mesh.web.access import is_same_token, new_token
 from mesh.web.http import Request
@@ -17,10 +16,8 @@ LOOPBACK_NAMES: Final = frozenset({"127.0.0.1", "localhost"})
 
 def is_own_host(request: Request) -> bool:
     """Defeat DNS rebinding. The port may differ, as it does through an SSH tunnel."""
-    try:
-        return urlsplit(f"//{request.headers.get('host', '')}").hostname in LOOPBACK_NAMES
-    except ValueError:
-        return False
+    name, _, port = request.headers.get("host", "").partition(":")
+    return name.lower() in LOOPBACK_NAMES and (not port or port.isdecimal())
 
 
 def is_same_origin(request: Request) -> bool:

@@ -57,6 +57,7 @@ async function refresh() {
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
   const sync = fresh.getElementById("sync");
   if (fresh.getElementById("working")) return;
+  if (sync && parts.length && !fresh.getElementById("restored")) element("restored")?.remove();
   if (!sync) {
     element("sync-state").textContent = "The office was restarted: open its new address";
   } else if (!parts.length) {

@@ -17,9 +17,11 @@ from gateway.office.sync import POLL_S, BackgroundSync
 from mesh.commands.default_venue import is_venue
 from mesh.shell.join.server import JoinServerOptions
 from mesh.shell.net.network import NetworkSettings
-from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE
+from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.system.lock import share_directory
 from mesh.views.config.document import VenueConfig
+from mesh.views.night.report import DeviceState
 
 BACKUP_PENDING_FILE: Final = "backup-pending"
 _STOP_S_MAX: Final = 10.0
@@ -42,6 +44,17 @@ class Office:
     @property
     def needs_backup(self) -> bool:
         return (self.venue / BACKUP_PENDING_FILE).exists()
+
+    @property
+    def is_restored(self) -> bool:
+        """True until a restored or moved event has synced with a device."""
+        return detect_origin(self.venue / AUTHORITY_DIRECTORY / ROOT_KEY_FILE) is AuthorityOrigin.COPY
+
+    @property
+    def silent_bars(self) -> int:
+        """The number of open bars without a recent update, whose latest sales may be missing from every page."""
+        replica = self.loaders[REPLICA].latest
+        return 0 if replica is None else sum(bar.state is DeviceState.SILENT for bar in replica.report.devices)
 
     @property
     def config(self) -> VenueConfig | None:

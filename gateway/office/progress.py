@@ -6,6 +6,7 @@ import traceback
 from dataclasses import dataclass
 
 from mesh.errors import TapmeshError
+from mesh.shell.office.authority import AuthorityRestored
 from mesh.shell.system.output import log_to_stderr
 
 
@@ -28,6 +29,8 @@ def first_error(error: BaseException) -> BaseException:
 def describe_failure(failure: BaseException) -> str:
     """Return the message for a page. A bug is also logged, with its traceback."""
     error = first_error(failure)
+    if isinstance(error, AuthorityRestored):  # Its own message gives commands.
+        return "this event was restored or moved, and must sync with a device first. Nothing was changed"
     if isinstance(error, TapmeshError | OSError):
         return str(error)
     log_to_stderr("".join(traceback.format_exception(failure)))

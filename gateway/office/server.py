@@ -176,6 +176,8 @@ class OfficeServer:
             "has_navigation": self._detour("/") is None,
             "duration": format_duration,
             "sync_state": office.sync.state,
+            "silent_bars": office.silent_bars,
+            "is_restored": office.is_open and office.is_restored,
             "age_s": None if synced_at is None else max(0, int(time.time() - synced_at)),
             "done": job.outcome if job and isinstance(job.outcome, Done) else None,
             "failed": job if job and isinstance(job.outcome, Failed) else None,

@@ -17,6 +17,7 @@ PAGE_WORDING: Final = {
     "Start them, sync this office with them ('tapmesh venue publish'), then": "Start them on this network, then",
     "run 'tapmesh venue retire'": "retire it on the Devices page",
     "Then repeat this command": "Then try again",
+    ". 'tapmesh cases list' shows the known cases, and 'tapmesh cases history' the taps of any wristband": "",
     "see 'tapmesh cases list'": "see the Cases page",
     " ('tapmesh venue limits --copy-cap')": "",
     " For likely figures, run 'tapmesh plan'.": "",

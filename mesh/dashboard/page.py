@@ -20,7 +20,7 @@ from mesh.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
 from mesh.views.night.report import NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
-Remedy: TypeAlias = Callable[[Problem], Content]
+Remedy: TypeAlias = Callable[[str], Content]
 
 PROBLEM_ROWS_MAX: Final = 8
 """About one screen. Beyond that, problems of one kind are folded under the worst of them."""
@@ -34,11 +34,11 @@ _SIGNS: Final = {
 }
 
 
-def render_page(report: NightReport, remedy: Remedy = lambda problem: problem.remedy) -> str:
-    """`remedy` renders a problem's remedy; the office adds its buttons there."""
+def render_page(report: NightReport, remedy: Remedy = str) -> str:
+    """`remedy` renders the text of a remedy; the office adds its buttons there."""
     zones = group_by_zone(report)
     urgent = _problems(report, remedy), sections.cases(report), sections.backlogs(report)
-    first = *urgent, sections.devices(report, zones), sections.losses(report)
+    first = *urgent, sections.devices(report, zones, remedy), sections.losses(report)
     second = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
     main = tag("main", _money(report), tag("div.column", first, sections.drawers(report)), tag("div.column", second))
     return render([_verdict(report), main])
@@ -139,7 +139,7 @@ def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
 
 def _problem(report: NightReport, problem: Problem, remedy: Remedy) -> Content:
     value = tag("data", amount(report, problem.amount_minor)) if problem.amount_minor else None
-    return tag("p.cause", _emphasise(problem.subject, problem.text)), tag("p.remedy", remedy(problem)), value
+    return tag("p.cause", _emphasise(problem.subject, problem.text)), tag("p.remedy", remedy(problem.remedy)), value
 
 
 def _emphasise(subject: str, text: str) -> Content:

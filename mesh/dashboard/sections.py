@@ -112,18 +112,13 @@ def backlogs(report: NightReport) -> Markup | None:
     return section("backlogs", "Urgent updates to deliver", _fold("backlogs", report.backlogs, table))
 
 
-def devices(report: NightReport, zones: Sequence[Zone]) -> Markup:
+def devices(report: NightReport, zones: Sequence[Zone], remedy: Callable[[str], Content]) -> Markup:
     lags = lag_by_serial(report)
     is_open = "" if len(report.devices) <= _UNFOLDED_DEVICES_MAX else None
 
     def row(device: SellingDevice) -> Sequence[Content]:
-        action = (
-            None
-            if device.action is None
-            else tag(
-                "p.note" if device.presence.is_active or device.presence.awaits_courier else "p.remedy", device.action
-            )
-        )
+        element = "p.note" if device.presence.is_active or device.presence.awaits_courier else "p.remedy"
+        action = None if device.action is None else tag(element, remedy(device.action))
         return (
             tag(f"span.lamp.{lamp(device)}", device.name),
             (device_state(report, device, lags.get(device.serial, 0)), action),

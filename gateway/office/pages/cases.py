@@ -32,7 +32,7 @@ from mesh.views.wristbands.cases import (
     select_case,
     select_wristband,
 )
-from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.number import DIGITS, wristband_number
 from mesh.views.wristbands.other_hands import list_taps
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
@@ -58,6 +58,8 @@ def wristbands(visit: Visit) -> Page:
 
 def _search(venue: Path, holdings: Holdings, *, number: str, till: str, amount: str, at: str) -> Fields:
     if number:
+        if sum(map(str.isalnum, number)) < DIGITS:
+            raise LocalError(f"a wristband number has {DIGITS} characters, such as 3f9a-77c2. Or search by a top-up")
         source = stored_cases(venue / MANAGER_DIRECTORY, holdings)
         return {"history": history_document(source, select_wristband(source, number))}
     if not (till or amount or at):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
@@ -13,12 +13,13 @@ import trio
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
+from gateway.office.pages.overview import render_remedy
 from gateway.office.replica import REPLICA
 from mesh.commands.night_text import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.entries.night_mark import SignOffType
-from mesh.errors import LocalError
+from mesh.errors import LocalError, TapmeshError
 from mesh.limits import NIGHTS_MAX
-from mesh.shell.archive.archive import missing_lines
+from mesh.shell.archive.archive import missing_lines, read_stated_figures
 from mesh.shell.devices.device import Device
 from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.manager import open_manager
@@ -29,7 +30,8 @@ from mesh.shell.service.night_end import end_night
 from mesh.shell.service.notice_text import unix_ms
 from mesh.views.night.assemble import night_report
 from mesh.views.night.nights import find_nights
-from mesh.views.night.report import EarlierNight
+from mesh.views.night.report import EarlierNight, NightFigures
+from mesh.web.markup import render
 
 _Result = TypeVar("_Result")
 _ARCHIVES: Final = "archives"
@@ -59,6 +61,7 @@ def closing(visit: Visit) -> Page:
             report = night_report(replica.holdings, report.unix_ms, night=number)
         query = visit.query.get("device", "")
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
+        archives = list_exports(visit.venue, _ARCHIVES)
         return Page(
             "closing.html",
             report=report,
@@ -66,10 +69,26 @@ def closing(visit: Visit) -> Page:
             selected={str(device.serial) for device in named},
             archived={night.number for night in find_nights(views) if night.is_ended},
             last_night=views.closes.last_night(),
-            archives=list_exports(visit.venue, _ARCHIVES),
+            archives=archives,
+            outdated=_outdated_nights(report.nights, archives),
+            remedy=lambda text: render(render_remedy(text)),
             state_labels=STATE_LABELS,
             place_labels=PLACE_LABELS,
         )
+
+
+def _outdated_nights(nights: Iterable[NightFigures], archives: Iterable[Path]) -> set[int]:
+    """Return the nights whose figures are in none of their archives, such as after a late bar has synced."""
+    stated = {figures for path in archives if (figures := _archived_figures(path, path.stat().st_mtime_ns))}
+    return {figures.night for figures in stated} - {night.night for night in nights if night in stated}
+
+
+@lru_cache
+def _archived_figures(path: Path, modified_ns: int) -> NightFigures | None:
+    try:
+        return read_stated_figures(path)
+    except TapmeshError:
+        return None
 
 
 @routes.action("/closing/sign-off", "Recording the decision")

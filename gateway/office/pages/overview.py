@@ -10,7 +10,6 @@ from urllib.parse import urlencode
 from gateway.office.handlers import Page, Routes, Visit
 from gateway.office.replica import REPLICA
 from mesh.dashboard.page import render_page
-from mesh.views.night.report import Problem
 from mesh.web.markup import Content, tag
 
 _COMMAND: Final = re.compile(r"(?:run (?:at the office|on .*?)|change the PIN): tapmesh (.*)$")
@@ -36,14 +35,14 @@ def sync_state(visit: Visit) -> Page:
     return Page("base.html")
 
 
-def render_remedy(problem: Problem) -> Content:
-    if problem.code == "no_bars":
+def render_remedy(remedy: str) -> Content:
+    if remedy.startswith("Enrol them, and"):
         return _button("Add a device", "/devices")
-    if "'tapmesh venue publish'" in problem.remedy:
-        return problem.remedy, " ", _button("Sync", "/lists#bars")
-    found = _COMMAND.search(problem.remedy)
+    if "'tapmesh venue publish'" in remedy:
+        return remedy, " ", _button("Sync", "/lists#bars")
+    found = _COMMAND.search(remedy)
     button = None if found is None else _command_button(shlex.split(found[1]))
-    return problem.remedy if found is None or button is None else (problem.remedy[: found.start()], button)
+    return remedy if found is None or button is None else (remedy[: found.start()], button)
 
 
 def _command_button(words: list[str]) -> Content:

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 import trio
 
-from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.guest_page.settings import Organiser, make_settings
+from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.devices import key_warnings
 from gateway.office.replica import REPLICA
 from mesh.commands.exposure import estimate_exposure
@@ -28,6 +29,7 @@ from mesh.planning.exposure_report import BOUND, explain, explain_theft
 from mesh.shell.office import key_rollout
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.office.settings import SettingsChange, change_settings, parse_cap
+from mesh.shell.office.state import load_office
 from mesh.shell.office.venue import edit_document
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, FiscalCountry
 from mesh.views.config.document import VenueConfig
@@ -36,6 +38,7 @@ from mesh.views.membership.chip_keys import KeySettings
 
 READERS_ASSUMED: Final = 10
 """For the exposure, until two readers are enrolled."""
+_COUNTRY_NAMES: Final = {FiscalCountry.FR: "France"}
 _SAVED: Final = "Saved. The Lists page shows which bars have the new settings."
 
 routes = Routes()
@@ -62,7 +65,7 @@ def settings(visit: Visit) -> Page:
         exposure=_exposure(visit, config),
         warning=" ".join(chip_limit_lines(config)),
         values=_values(config),
-        countries={NO_FISCAL: "None"} | {country.value: country.name.title() for country in FiscalCountry},
+        countries={NO_FISCAL: "None"} | {country.value: _COUNTRY_NAMES[country] for country in FiscalCountry},
         newest_rules=RULES_LATEST,
         keys=keys,
         keys_text=describe_setting(keys),
@@ -151,6 +154,13 @@ def change_venue(form: Submission) -> Done:
     edited = _edited(form, _values(config))
     seller = seller_changes({field: edited.pop(field, None) for field in SELLER_OPTIONS}, config)
     return _apply(form, SettingsChange(seller=seller, **edited))
+
+
+@routes.action("/settings/guest-page", "Writing the guest page's settings")
+def download_guest_page_settings(form: Submission) -> Download:
+    organiser = Organiser(form.text("contact"), form.text("legal_url"), form.text("time_zone"))
+    office = trio.run(partial(load_office, form.venue, read_only=True))
+    return Download("guest-page.json", "application/json", make_settings(office, organiser).encode())
 
 
 @routes.action("/settings/zones", "Saving the zones")

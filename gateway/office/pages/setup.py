@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import tarfile
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +19,6 @@ from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, 
 from mesh.shell.office.settings import new_event_fields
 from mesh.shell.office.venue import create_venue
 from mesh.shell.storage.store import OWN_FILE
-from mesh.shell.system.files import write_new_file
 from mesh.shell.system.lock import lock_directory
 
 BACKUP_NAME: Final = "event-backup.tar.gz"
@@ -38,8 +38,7 @@ def create(form: Submission) -> Done:
     fields = new_event_fields(form.text("name"), form.text("currency").upper(), zones, form.text("cap"), None)
     with suppress(OSError):
         form.venue.rmdir()  # Only if it is empty.
-    trio.run(create_venue, form.venue, "manager", fields)
-    write_new_file(form.venue / BACKUP_PENDING_FILE, b"")
+    trio.run(partial(create_venue, form.venue, "manager", fields, marker=BACKUP_PENDING_FILE))
     remember_venue(form.venue)
     form.office.open_if_created()
     return Done(to="/backup")

@@ -34,7 +34,7 @@ from mesh.shell.office.chip_keys import distribute_chip_keys
 from mesh.shell.office.manager import open_manager
 from mesh.shell.office.sign_off import record_retirements
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
-from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent
+from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent, write_new_file
 from mesh.views.config.automerge_document import (
     CARD_ID_KEY_BYTES,
     EVENT_BYTES,
@@ -67,10 +67,13 @@ class NoDocument(LocalError):
     """The manager device has no readable venue configuration."""
 
 
-async def create_venue(directory: Path, manager: str, fields: ConfigFields, *, is_test: bool = False) -> VenueRoot:
+async def create_venue(
+    directory: Path, manager: str, fields: ConfigFields, *, is_test: bool = False, marker: str | None = None
+) -> VenueRoot:
     """Atomically create a venue directory with an authority, a manager called `manager` and a configuration.
 
     The event id and both wristband keys in `fields` are replaced with random ones. `is_test` marks a test event.
+    `marker` names an empty file that the directory has from the start.
     Returns the root certificate. Raises `LocalError` if the directory exists.
     """
     wristband_key = secrets.token_bytes(KEY_BYTES)
@@ -88,6 +91,8 @@ async def create_venue(directory: Path, manager: str, fields: ConfigFields, *, i
     make_new_directory(partial)
     try:
         root = await _fill_venue(partial, manager, generated, wristband_key, is_test=is_test)
+        if marker is not None:
+            write_new_file(partial / marker, b"")
         rename_into_place(partial, directory)
     finally:
         shutil.rmtree(partial, ignore_errors=True)

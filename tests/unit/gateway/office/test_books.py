@@ -89,6 +89,7 @@ def test_wristband_is_found_by_its_top_up_and_a_clone_is_resolved_as_previewed(e
         found = browser.get("/wristbands?till=Till&amount=200")
         assert f"Wristband {number} Balance EUR 171.80" in found.text and "Bar A Sale 13.00 187.00" in found.text
         assert "No matching top-up" in browser.get("/wristbands?amount=199").text
+        assert "number has 8 characters" in browser.get("/wristbands?number=3f9a").text
         assert "is not a time" in browser.get("/wristbands?at=noon").text
         (case,) = command_json(event, "cases", "list")["cases"]
         assert f"{case['id']} Open {case['at_risk_minor'] / 100:.2f}" in browser.get("/cases").text
@@ -139,6 +140,19 @@ def test_night_is_written_off_archived_and_ended(event, tmp_path):
 
 
 @pytest.mark.full
+def test_late_sale_marks_the_archive_as_outdated(event):
+    def archive(browser):
+        return browser.confirm(browser.submit(browser.get("/closing?night=1"), "/closing/archive")).text
+
+    with office_of(event) as browser:
+        assert "Night 1 Archived 17.35" in archive(browser)
+    event.bars[0].order(CASH, FRIES)
+    with office_of(event) as browser:
+        assert "Changed since its archive: archive it again 21.70" in browser.get("/closing").text
+        assert "Night 1 Archived 21.70" in archive(browser)
+
+
+@pytest.mark.full
 def test_trader_gets_a_statement_that_verifies(event, tmp_path):
     with office_of(event) as browser:
         page = browser.submit(browser.get("/traders"), "/traders/assign", trader=MARKUP, bar="Bar A", rate="10")
@@ -154,6 +168,7 @@ def test_trader_gets_a_statement_that_verifies(event, tmp_path):
             (tmp_path / f"statement.{suffix}").write_bytes(download(browser, page, f".{suffix}"))
         assert download(browser, page, "venue.pem") == event.root.read_bytes()
         assert re.search(r"Amount due +11.70", event.verify(tmp_path / "statement.zip"))
+        assert 'class="warning">Warning: by the statements' in browser.submit(page, "/traders/pay", amount="1170").html
         page = browser.submit(page, "/traders/assign", bar="Bar A", night="1", unassign="on")
         assert "Bars: none" in page.text
 

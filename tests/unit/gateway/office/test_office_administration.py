@@ -14,7 +14,6 @@ from mesh.cli import main
 from mesh.shell.office.settings import new_event_fields
 from mesh.shell.office.venue import create_venue
 from mesh.views.night.remedies import Remedies
-from mesh.views.night.report import Problem, Severity
 from mesh.web.markup import render
 from tests.support.office import running_office
 
@@ -59,6 +58,28 @@ def test_new_event_insists_on_a_backup_that_restores(tmp_path):
         archive.extractall(tmp_path / "restored")
     shown = tapmesh(tmp_path / "restored/event", "venue", "show")
     assert "restored from a backup" in shown and "Event: <Lake> Per-tap cap: EUR 40.00" in shown
+    with running_office(tmp_path / "restored/event") as browser:
+        assert "restored from a backup or moved" in browser.get("/sales").text
+        refused = browser.submit(browser.get("/devices"), "/devices/add", name="Bar A")
+        assert "must sync with a device first" in refused.text and "tapmesh" not in refused.text
+        assert "restored from a backup" not in browser.submit(refused, "/devices/moved").text
+
+
+def test_silent_bar_is_counted_on_every_page_and_has_a_button(browser, venue):
+    assert "tapmesh" not in browser.get("/closing").text
+    enrol(venue, "Bar A")
+    overview = browser.wait_for("/", "No recent update from 1 bar")
+    assert "Write off" in overview.text and "tapmesh night" not in overview.text
+    assert "No recent update from 1 bar" in browser.get("/sales").text
+
+
+def test_guest_page_settings_equal_those_of_the_command(browser, venue, tmp_path):
+    page = browser.get("/settings")
+    assert "Unknown time zone" in browser.submit(page, "/settings/guest-page", time_zone="Mars").text
+    tapmesh(venue, "guest-page", "settings", "--out", tmp_path / "page.json", "--contact", "help@example.org")
+    ready = browser.submit(page, "/settings/guest-page", contact="help@example.org")
+    download = browser.get(next(link for link in ready.links if link.startswith("/job"))) if ready.html else ready
+    assert download.body == (tmp_path / "page.json").read_bytes()
 
 
 def test_stale_price_preview_is_shown_again_instead_of_applied(browser, venue, tmp_path):
@@ -134,5 +155,5 @@ def test_devices_are_retired_and_revoked_after_a_preview(browser, venue):
     ],
 )
 def test_remedy_has_a_button_in_place_of_its_command(remedy, address):
-    html = render(render_remedy(Problem("", Severity.WARNING, "", "", f"If so, {remedy}")))
+    html = render(render_remedy(f"If so, {remedy}"))
     assert f'href="{address}"' in html and "tapmesh" not in html

@@ -52,6 +52,7 @@ def test_pages_need_the_token(browser, runs):
     ("headers", "status"),
     [
         ({"host": "office.example"}, 421),
+        ({"host": "office.example@127.0.0.1"}, 421),
         ({"origin": "http://127.0.0.1:1"}, 403),
         ({"origin": "null"}, 403),
         ({"sec-fetch-site": "same-site"}, 403),
