@@ -148,7 +148,7 @@ def test_late_sale_marks_the_archive_as_outdated(event):
         assert "Night 1 Archived 17.35" in archive(browser)
     event.bars[0].order(CASH, FRIES)
     with office_of(event) as browser:
-        assert "Changed since its archive: archive it again 21.70" in browser.get("/closing").text
+        assert "Archive is out of date 21.70" in browser.get("/closing").text
         assert "Night 1 Archived 21.70" in archive(browser)
 
 
