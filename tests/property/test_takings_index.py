@@ -14,8 +14,8 @@ from mesh.views.night.nights import find_nights
 from mesh.views.night.report import ScopeKind
 from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
 from mesh.views.night.wristbands import TapReader, examine_wristbands
-from tests.property.test_night_money import Evening, split_at_random
 from tests.support.factory import Venue, Wristband
+from tests.support.histories.night import Evening, split_at_random
 from tests.support.night.logs import HeldLogs
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line
 

@@ -18,8 +18,8 @@ from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
+from tests.support.payout_desk import Desk
 from tests.support.settlement.trader_event import BEER, CASH, FRIES, Stall, TraderEvent
-from tests.unit.gateway.payouts.test_cli import Desk
 
 MARKUP = "=<b>Bar & 'C'"
 
