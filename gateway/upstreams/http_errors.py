@@ -10,6 +10,7 @@ from typing import Final
 import h11
 
 from mesh.errors import PeerError
+from mesh.shell.net.tls import is_unexpected_eof
 
 CONNECTION_LOST: Final = "the connection was lost"
 TIMED_OUT: Final = "timed out"
@@ -55,7 +56,7 @@ def root_cause(error: BaseException) -> BaseException:
 
 def as_tls_error(cause: BaseException) -> ssl.SSLError | None:
     """Return `cause` if TLS itself failed, as opposed to the connection beneath it."""
-    is_disconnect = isinstance(cause, ssl.SSLEOFError | ssl.SSLZeroReturnError | ssl.SSLSyscallError)
+    is_disconnect = is_unexpected_eof(cause) or isinstance(cause, ssl.SSLZeroReturnError | ssl.SSLSyscallError)
     return cause if isinstance(cause, ssl.SSLError) and not is_disconnect else None
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ssl
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -16,6 +15,7 @@ from mesh.replication.node import TIMED_OUT
 from mesh.replication.slow_links import SlowLinkDetector
 from mesh.shell.devices.host import Host
 from mesh.shell.net.tcp_monitor import TcpMonitor
+from mesh.shell.net.tls import is_unexpected_eof
 
 READ_BYTES: Final = 256 * 1024
 GATHER_S: Final = 0.25
@@ -173,6 +173,6 @@ def _log_key(device: Host, log_id: bytes) -> bytes:
 
 def _describe_error(error: trio.BrokenResourceError | trio.ClosedResourceError) -> str:
     cause = error.__cause__
-    if isinstance(cause, ssl.SSLEOFError | ConnectionError):
+    if is_unexpected_eof(cause) or isinstance(cause, ConnectionError):
         return WENT_AWAY
     return f"{CONNECTION_LOST} ({cause or error})"

@@ -132,12 +132,18 @@ def _load_chain(context: ssl.SSLContext, certificate_path: Path, key_path: Path)
         ) from error
 
 
+def is_unexpected_eof(error: BaseException | None) -> bool:
+    """Return True if the peer disconnected without closing TLS. Debian 12's Python raises a plain `SSLError` then."""
+    reason = getattr(error, "reason", None)
+    return isinstance(error, ssl.SSLEOFError) or reason == "UNEXPECTED_EOF_WHILE_READING"
+
+
 def _describe_failure(error: trio.BrokenResourceError) -> str:
     cause = error.__cause__
     match cause:
         case ssl.SSLCertVerificationError():
             return f"the peer's certificate was not issued by this venue ({cause.verify_message})"
-        case ssl.SSLEOFError() | ssl.SSLZeroReturnError():
+        case ssl.SSLError() if is_unexpected_eof(cause) or isinstance(cause, ssl.SSLZeroReturnError):
             return "the connection was lost during the handshake"
         case ssl.SSLError():
             return f"TLS negotiation failed ({cause.reason or cause})"
