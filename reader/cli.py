@@ -46,8 +46,8 @@ def reader() -> None:
 @device_options
 @click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
 @click.option(
-    "--wait-for-device",
-    is_flag=True,
+    "--wait-for-device/--no-wait-for-device",
+    default=False,
     help="Start even if the NFC reader is missing, and take other payments until it is connected.",
 )
 @click.option(
