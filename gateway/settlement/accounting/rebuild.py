@@ -39,19 +39,14 @@ def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
     return any(row.number in versions and row.changed == logs.changes for row in rows.held(RulesRow))
 
 
-def has_current_postings(rows: LedgerRows, logs: LedgerLogs) -> bool:
-    """Return True if a rebuild would change no posting of a tap and no quarantine verdict."""
-    return is_posted_since(TAP_RULES_VERSION, rows, logs)
+def has_current_postings(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
+    """Return True if a rebuild would change no posting and no quarantine verdict."""
+    return is_posted_since(TAP_RULES_VERSION if payouts.is_empty else POSTING_RULES_VERSION, rows, logs)
 
 
-def has_current_stock(rows: LedgerRows, logs: LedgerLogs) -> bool:
+def has_current_stock(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
     """Return True if a rebuild would not change the stored stock movements either."""
-    return is_posted_since(STOCK_RULES_VERSION, rows, logs)
-
-
-def has_current_payouts(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
-    """Return False if an earlier version has stored bank payouts without posting them."""
-    return is_posted_since(POSTING_RULES_VERSION, rows, logs) or not payouts.wristbands()
+    return is_posted_since(STOCK_RULES_VERSION if payouts.is_empty else POSTING_RULES_VERSION, rows, logs)
 
 
 def replay_entries(

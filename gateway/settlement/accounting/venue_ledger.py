@@ -21,7 +21,6 @@ from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.posted_amounts import WristbandHistory
 from gateway.settlement.accounting.rebuild import (
     current_rules_row,
-    has_current_payouts,
     has_current_postings,
     has_current_stock,
     replay_entries,
@@ -82,9 +81,7 @@ class VenueLedger:
         """The bank payouts and donations, in memory."""
         self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks)
         self._stock = LedgerStock(rows, self._logs)
-        self.is_up_to_date = has_current_postings(rows, self._logs) and has_current_payouts(
-            rows, self._logs, self.payouts
-        )
+        self.is_up_to_date = has_current_postings(rows, self._logs, self.payouts)
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""
         self._unverified = VerificationQueue(rows, self._logs, self._ingest)
 
@@ -100,8 +97,7 @@ class VenueLedger:
     @property
     def needs_rebuild(self) -> bool:
         """True if :meth:`book_anew` must be called before the first write."""
-        rows, logs = self._rows, self._logs
-        return not (has_current_stock(rows, logs) and has_current_payouts(rows, logs, self.payouts))
+        return not has_current_stock(self._rows, self._logs, self.payouts)
 
     def begin_epoch(self) -> None:
         """Durably begin a new epoch, keeping every entry."""

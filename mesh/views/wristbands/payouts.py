@@ -135,6 +135,10 @@ class PayoutsView:
     def __contains__(self, card: bytes) -> bool:
         return card in self._by_wristband
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._by_wristband
+
     def wristbands(self) -> list[bytes]:
         """Return the sorted ids of the wristbands that any of the entries concerns."""
         return sorted(self._by_wristband)
