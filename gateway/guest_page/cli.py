@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from functools import partial
 from ipaddress import ip_network
@@ -26,6 +27,8 @@ from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output, log_to_stderr
 from mesh.shell.system.standard_output import queue_standard_output
 
+_NICENESS: Final = 10
+"""Uploads to the ledger on the same machine take precedence."""
 _LOOPBACK: Final = ("127.0.0.1", "::1")
 
 
@@ -97,6 +100,7 @@ def run(
     queue_standard_output(as_json=as_json)
     with exit_on_error(), open_site(read_page_settings(settings_file), ledger_address, state) as site:
         freeze_loaded_objects()
+        os.nice(_NICENESS)
         trio.run(_serve, GuestServer(site, proxies, log_to_stderr), endpoint, Output(as_json))
 
 
