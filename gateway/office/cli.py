@@ -23,7 +23,7 @@ from mesh.errors import LocalError
 from mesh.shell.join.server import WELCOME_PORT, JoinServerOptions
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from mesh.shell.service.program import EVERY_INTERFACE
-from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads
 from mesh.shell.system.output import Output
 
 LOOPBACK: Final = "127.0.0.1"
@@ -67,6 +67,7 @@ def office(
     def announce(address: str) -> None:
         Output(as_json).emit("ready", f"OFFICE {address}", address=address)
 
+    share_heap_between_threads()
     host = interface or EVERY_INTERFACE
     network = NetworkSettings(Endpoint(host, 0), peers, mdns, None if interface is None else (interface,))
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)

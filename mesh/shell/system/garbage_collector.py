@@ -6,6 +6,7 @@ blocking the event loop for 25 ms.
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import sys
 import time
@@ -15,6 +16,7 @@ from typing import Final, Literal, Self
 
 _GEN0_THRESHOLD: Final = 20_000
 """Net container allocations between collections: at most a few megabytes of cyclic garbage."""
+_M_ARENA_MAX: Final = -8
 
 
 def freeze_loaded_objects() -> None:
@@ -65,3 +67,9 @@ class GcPauseTimer:
             self._began_ns = time.perf_counter_ns()
         else:
             self.total_us += (time.perf_counter_ns() - self._began_ns) // 1000
+
+
+def share_heap_between_threads() -> None:
+    """Make glibc use one arena, so that memory freed by one thread serves the others. Call before starting any."""
+    if (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+        mallopt(_M_ARENA_MAX, 1)
