@@ -45,7 +45,7 @@ bench: environment ## Measure replication between two processes; docs/PERFORMANC
 	@$(BIN)/tapmesh bench sync $(or $(ARGS),--entries 200000 --logs 50)
 
 pictures: environment ## Take the screenshots in docs/pictures again; needs Chromium
-	@$(BIN)/python -m tests.pictures
+	@$(BIN)/python -m tests.pictures $(ARGS)
 
 soak: environment ## The long sweeps: every test, and each property with many more examples
 	$(BIN)/python -m pytest --hypothesis-profile=soak $(ARGS)

@@ -1,10 +1,12 @@
-"""Regenerate the screenshots in docs/pictures (`make pictures`), from a stub reader and from the live demo."""
+"""Regenerate the screenshots in docs/pictures: all with `make pictures`, or one part with `ARGS=staff`."""
 
 from __future__ import annotations
 
 import shutil
 import signal
+import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +15,7 @@ from reader.display.panel_parts import Choice, Light, Panel
 from reader.screen.page_protocol import RegisterInfo
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.scripted_page import still_page
+from tests.support.browser.staff_pictures import picture_staff_page
 from tests.support.browser.touch_screen import Fingers
 from tests.support.guest_page import GuestEvent, create_office, serving
 from tests.support.processes.programs import Program
@@ -48,7 +51,14 @@ PICTURES: Final = (
 )
 
 
-def main() -> None:
+def main(names: list[str]) -> None:
+    parts: dict[str, Callable[[Chromium, Path], None]] = {
+        "register": lambda browser, _: picture_register(browser),
+        "staff": lambda browser, place: picture_staff_page(browser, place, OUTPUT),
+        "guest-page": lambda browser, place: picture_guest_page(browser, place, OUTPUT / "guest-page.png"),
+        "demo": lambda browser, _: picture_demo(browser, OUTPUT / "dashboard.png", OUTPUT / "office.png"),
+    }
+    assert parts.keys() >= set(names), f"choose from {', '.join(parts)}"
     chromium = shutil.which("chromium")
     assert chromium is not None, "install Debian's chromium"
     OUTPUT.mkdir(exist_ok=True)
@@ -56,18 +66,19 @@ def main() -> None:
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as place,
         Chromium(chromium, Path(place) / "profile", *BROWSER_OPTIONS) as browser,
     ):
-        for name, panel, size, theme, touched in PICTURES:
-            about = RegisterInfo(
-                "Forest bar", 22 * 60 + 47, False, 41250, "", False, CHOICES, PAYMENT_METHODS, list="01" * 8
-            )
-            with still_page(browser, products(60), about, size, {"theme": theme}, OFTEN) as still:
-                still.says(panel, 9)
-                Fingers(still.page).touch(*touched)
-                still.page.run("new Promise((done) => setTimeout(done, 400))")
-                still.page.picture(OUTPUT / name)
-            assert (OUTPUT / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
-        picture_guest_page(browser, Path(place), OUTPUT / "guest-page.png")
-        picture_demo(browser, OUTPUT / "dashboard.png", OUTPUT / "office.png")
+        for name in names or parts:
+            parts[name](browser, Path(place))
+
+
+def picture_register(browser: Chromium) -> None:
+    about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, CHOICES, PAYMENT_METHODS, list="01" * 8)
+    for name, panel, size, theme, touched in PICTURES:
+        with still_page(browser, products(60), about, size, {"theme": theme}, OFTEN) as still:
+            still.says(panel, 9)
+            Fingers(still.page).touch(*touched)
+            still.page.run("new Promise((done) => setTimeout(done, 400))")
+            still.page.picture(OUTPUT / name)
+        assert (OUTPUT / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
 
 
 def picture_guest_page(browser: Chromium, directory: Path, path: Path) -> None:
@@ -103,4 +114,4 @@ def picture_demo(browser: Chromium, path: Path, office_path: Path) -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1:])

@@ -10,6 +10,8 @@ from typing import Final
 
 import pytest
 
+from reader.display.translation import message_ids
+
 TREE: Final = Path(__file__).resolve().parents[2]
 COMMAND: Final = re.compile(r"<!-- (experiments/\S+\.py .*) -->\n")
 PRINTED: Final = [
@@ -75,3 +77,19 @@ def test_index_lists_every_page_once(folder, pattern):
     pages = [page.relative_to(index.parent).parts[0] for page in index.parent.glob(pattern) if page != index]
     listed = re.findall(r"^[-|] \[[^]]+\]\((\w[\w.-]*)", index.read_text("utf-8"), re.MULTILINE)
     assert sorted(listed) == sorted(pages)
+
+
+STAFF_PAGE: Final = TREE / "docs" / "bar-staff.html"
+
+
+def test_staff_page_quotes_the_registers_texts():
+    quoted = re.findall(r"<(?:kbd|samp)>([^<]+)<", STAFF_PAGE.read_text("utf-8"))
+    texts = {re.sub(r"\{\w+\}", "#", text) for text in message_ids()}
+    assert quoted
+    assert [label for label in quoted if re.sub(r"\d[\d.]*", "#", label) not in texts] == []
+
+
+def test_staff_page_loads_exactly_its_own_pictures():
+    loaded = re.findall(r'(?:src|href)="([^"]+)"', STAFF_PAGE.read_text("utf-8"))
+    assert loaded
+    assert {STAFF_PAGE.parent / path for path in loaded} == set(TREE.glob("docs/pictures/staff-*"))

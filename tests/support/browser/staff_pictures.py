@@ -1,0 +1,107 @@
+"""The pictures of docs/bar-staff.html, taken while a real reader is operated as that page says."""
+
+import base64
+from contextlib import ExitStack
+
+from tests.support.browser.touch_screen import Fingers
+from tests.support.processes.commands import CATALOGUE, STAFF
+from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
+
+PRICES = "product;price\nBeer;5.50\nCider;6.00\nWine;6.50\nWater;3.00\nCola;4.50\nFries;4.50\n"
+WIDTH, HEIGHT = 800, 480
+BYTES_MAX = 60_000
+_STAFF_HALF = """(() => {
+  const card = document.querySelector(".card").getBoundingClientRect();
+  return { x: card.x, y: card.bottom - 270, width: card.width, height: 270 };
+})()"""
+
+
+class Photographer(Fingers):
+    def __init__(self, page, output):
+        super().__init__(page)
+        self._output = output
+
+    def picture(self, name, *, is_result=False):
+        """Save the whole screen or, for a result, the half of the panel that faces the staff."""
+        area = self.page.run(_STAFF_HALF) if is_result else {"x": 0, "y": 0, "width": WIDTH, "height": HEIGHT}
+        self.page.run("new Promise((done) => setTimeout(done, 400))")  # Transitions end.
+        self.page.call("Page.bringToFront")
+        data = base64.b64decode(self.page.call("Page.captureScreenshot", clip={**area, "scale": 1})["data"])
+        assert len(data) <= BYTES_MAX, f"{name} takes {len(data)} bytes"
+        (self._output / f"staff-{name}.png").write_bytes(data)
+
+
+def picture_staff_page(browser, directory, output):
+    office = create_office(directory / "staff-event")
+    publish_list(office, CATALOGUE, PRICES)
+    publish_list(office, STAFF, "name,pin\nAnna,4711\n")
+    with ExitStack() as stack:
+        bar = Reader(enrol(office, "Forest bar", "reader", "till"), stack)
+        address = bar.start("--screen=0", "--card-terminal=by hand").first("screen")["address"]
+        staff = Photographer(browser.open(address, WIDTH, HEIGHT), output)
+        _start_shift(staff)
+        bar.tap("topup 30")
+        _sell(staff, bar)
+        _void(staff, bar)
+        _close(staff)
+
+
+def _start_shift(staff):
+    staff.reads("Enter your PIN")
+    staff.type("4711")
+    staff.touch("Sign in")
+    staff.reads("Anna is signed in.")
+    staff.touch("More", "Screen", "Light", "Back", "Back")  # The light theme prints best.
+    staff.touch("More", "Cash drawer", "Open drawer")
+    staff.type("100")
+    staff.touch("OK")
+    staff.reads("100.00")
+
+
+def _sell(staff, bar):
+    staff.sees("plain", "READY")
+    staff.touch("Beer", "Beer", "Fries")
+    staff.picture("order")
+    staff.touch("Pay")
+    staff.sees("plain", "TO PAY")
+    staff.picture("to-pay", is_result=True)
+    bar.present()
+    staff.sees("green", "PAID")
+    staff.picture("paid", is_result=True)
+    bar.remove_wristband()
+
+    staff.touch("3×", "Cider", "Pay")
+    staff.sees("plain", "TO PAY")
+    bar.present()
+    staff.sees("red", "DECLINED")
+    staff.picture("declined", is_result=True)
+    bar.wristband.kill()
+    staff.choose("Cancel")
+    staff.choose("Discard")
+
+    staff.touch("Wine", "Pay")
+    staff.sees("plain", "TO PAY")
+    bar.present("band", "--tear-after", "50")
+    staff.sees("amber", "TAP AGAIN")
+    staff.picture("tap-again", is_result=True)
+    bar.wristband.wait()
+    bar.present()
+    staff.sees("green", "PAID")
+    bar.wristband.kill()
+
+
+def _void(staff, bar):
+    staff.sees("plain", "READY")
+    staff.touch("More", "Void last sale")
+    staff.sees("plain", "REFUND")
+    bar.present()
+    staff.sees("green", "REFUNDED")
+    bar.wristband.kill()
+
+
+def _close(staff):
+    staff.touch("More", "Cash drawer", "Count and close")
+    staff.type("130")
+    staff.touch("OK", "End shift", "Continue")
+    staff.choose("Close night 1")
+    staff.sees("plain", "NIGHT CLOSED")
