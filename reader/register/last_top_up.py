@@ -38,6 +38,8 @@ class LastTopUp(NamedTuple):
     log_id: bytes
     is_counted: bool
     """True if the drawer has been counted since."""
+    corrections: frozenset[bytes]
+    """The tap ids of its voids and corrections."""
 
 
 class _Tap(NamedTuple):
@@ -64,7 +66,8 @@ def find_last_top_up(entries: Iterable[Entry]) -> LastTopUp | None:
             elif tap.body.operation in TOP_UPS and tap.body.amount_minor:
                 top_up = _apply(corrections.values(), tap, entry.time_ms)
                 record = _follow_syncs(top_up.record, syncs, aborted.values())
-                return LastTopUp(replace(top_up, record=record), entry.log_id, is_counted)
+                own = (tap_id for tap_id, one in corrections.items() if one.adjustment.top_up == top_up.tap_id)
+                return LastTopUp(replace(top_up, record=record), entry.log_id, is_counted, frozenset(own))
     return None
 
 

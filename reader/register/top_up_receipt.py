@@ -27,7 +27,7 @@ from reader.payments.table import HANDLERS
 from reader.register.access_codes import GuestAccess, guest_access
 from reader.register.drawer import RegisterError
 from reader.register.escpos import PAPER_COLUMNS, encode_report, transliterate
-from reader.register.last_top_up import find_last_top_up
+from reader.register.last_top_up import LastTopUp, find_last_top_up
 from reader.register.own_sales import scan_own_entries
 from reader.register.print_queue import PrintQueue, ReportJob
 from reader.register.receipt import ReceiptRow, Translate, wrap_row
@@ -38,8 +38,13 @@ _CODE: Final = _("Access code {code}")
 _PRINT_OFFER: Final = (_("Print"), "print topup")
 
 
-def receipt_lines(top_up: RecordedTopUp, currency: Currency, translate: Translate) -> list[tuple[str, str]]:
-    """Return the lines below the letterhead, each as a text and an amount, which may be empty."""
+def receipt_lines(
+    top_up: RecordedTopUp, currency: Currency, translate: Translate, refund_due_minor: int = 0
+) -> list[tuple[str, str]]:
+    """Return the lines below the letterhead, each as a text and an amount, which may be empty.
+
+    `refund_due_minor` has been voided, but is still charged to the guest's card.
+    """
     rounding_minor, change_minor = top_up.payment.rounding_minor, top_up.amount_minor - top_up.original_minor
     lines = [
         (_("Top-up receipt"), None),
@@ -47,7 +52,8 @@ def receipt_lines(top_up: RecordedTopUp, currency: Currency, translate: Translat
         (_("Top-up {currency}").format(currency=currency.code), top_up.original_minor),
         *([(_("Correction") if top_up.amount_minor else _("Void"), change_minor)] if change_minor else []),
         *([(_("Rounding"), rounding_minor)] if rounding_minor else []),
-        (HANDLERS[top_up.payment.method].label, top_up.amount_minor + rounding_minor),
+        (HANDLERS[top_up.payment.method].label, top_up.amount_minor + rounding_minor + refund_due_minor),
+        *([(_("Card refunds still due"), refund_due_minor)] if refund_due_minor else []),
         (_("New balance"), top_up.record.balance),
         (_("Keep this receipt: you need the number if you lose your wristband."), None),
         (_("Not a VAT receipt."), None),
@@ -78,7 +84,7 @@ class TopUpReceipts:
             raise RegisterError(_("no top-up has been made at this register yet"))
         top_up, number = last.top_up, wristband_number(last.top_up.record.card)
         access = self._access(top_up)
-        lines = [*self._lines(top_up, translate), *_access_lines(access, translate)]
+        lines = [*self._lines(last, translate), *_access_lines(access, translate)]
         if prints:
             if self._print_queue is None:
                 raise RegisterError(_("no printer is set up here: the guest can scan the receipt on the screen"))
@@ -87,7 +93,7 @@ class TopUpReceipts:
             self._print_queue.print(ReportJob(paper, screen, _failure_reply))
         status = _("Printing.") if prints else ""
         # The QR code leaves out the letterhead, which could make it too dense for a small display.
-        code = "\n".join(f"{text} {amount}".rstrip() for text, amount in self._body(top_up, translate))
+        code = "\n".join(f"{text} {amount}".rstrip() for text, amount in self._body(last, translate))
         caption = _("Wristband {number}").format(number=number) if access is None else access.caption
         if access is not None:
             code = "\n".join([code, translate(_CODE.format(code=access.code)), *([access.link] if access.page else [])])
@@ -99,7 +105,7 @@ class TopUpReceipts:
             offers=() if self._print_queue is None else (_PRINT_OFFER,),
             qr=qr_svg(code, error="l"),
         )
-        text = "\n".join(_wrap(self._lines(top_up, str)))
+        text = "\n".join(_wrap(self._lines(last, str)))
         fields: dict[str, Json] = {"wristband": number, "amount_minor": top_up.amount_minor, "text": text}
         secret = "" if access is None else access.caption
         return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields, secret=secret)
@@ -110,12 +116,16 @@ class TopUpReceipts:
         except RegisterError:
             return None  # The guest still needs a receipt.
 
-    def _lines(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:
-        return [*((text, "") for text in letterhead(self._device, translate) if text), *self._body(top_up, translate)]
+    def _lines(self, last: LastTopUp, translate: Translate) -> list[tuple[str, str]]:
+        return [*((text, "") for text in letterhead(self._device, translate) if text), *self._body(last, translate)]
 
-    def _body(self, top_up: RecordedTopUp, translate: Translate) -> list[tuple[str, str]]:
-        origin = self._device.certificate.name, format_local_time(top_up.time_ms)
-        return [*((text, "") for text in origin), *receipt_lines(top_up, self._currency(), translate)]
+    def _body(self, last: LastTopUp, translate: Translate) -> list[tuple[str, str]]:
+        certificate = self._device.certificate
+        origin = certificate.name, format_local_time(last.top_up.time_ms)
+        with self._device.views.changing:
+            due = self._device.views.card_refunds.due(certificate.serial)
+        due_minor = sum(refund.amount_minor for _time_ms, refund in due if refund.void in last.corrections)
+        return [*((text, "") for text in origin), *receipt_lines(last.top_up, self._currency(), translate, due_minor)]
 
 
 def _last_wristband(entries: Iterable[Entry]) -> bytes | None:

@@ -31,6 +31,10 @@ def refusal(till, line):
     return till.request(line, "refused")["reason"]
 
 
+def top_up_receipt(till):
+    return " ".join(till.request("receipt", "top_up_receipt")["text"].split())
+
+
 def correct_cash_top_up(till):
     assert "no top-up" in refusal(till, "void topup")
     till.present()
@@ -42,7 +46,7 @@ def correct_cash_top_up(till):
         45_000,
         5000,
     )
-    assert "Correction -450.00 Cash 50.00" in " ".join(till.request("receipt", "top_up_receipt")["text"].split())
+    assert "Correction -450.00 Cash 50.00" in top_up_receipt(till)
     assert "already EUR 50.00" in refusal(till, "correct topup 50")
 
 
@@ -55,8 +59,10 @@ def void_card_top_up(till, ledger):
     until_notice(till, "void", "card_refund_due")
     assert "then count" in refusal(till, "count 50")
     eventually(lambda: "Card refunds still due" in run_ok(SETTLEMENT, "show", "--dir", ledger))
+    assert "Void -30.00 Card 30.00 Card refunds still due 30.00" in top_up_receipt(till)
     until_notice(till, "card", "ask_terminal")
     assert until_notice(till, "charged", "top_up_refunded")["amount_minor"] == 3000
+    assert "Void -30.00 Card 0.00 New balance" in top_up_receipt(till)
     assert "already voided" in refusal(till, "void")
     till.remove_wristband()
 
@@ -100,3 +106,4 @@ def test_voids_and_credits_reach_the_ledger(tmp_path, stack):
         assert "Entrance 2 480.00" in text and "Entrance: Goodwill 1 5.00" in text
     found = run_ok(TAPMESH, "cases", "find", "--amount", "500", "--dir", ledger)
     assert found.lower().count("top-up void") == 2 and "payout" not in found.lower()
+    assert "credit without receipt" in found.lower()
