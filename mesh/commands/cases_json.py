@@ -154,6 +154,7 @@ def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
         "moved_to": None if tap.moved_to is None else wristband_number(tap.moved_to),
         "is_valid": transaction.is_posted,
         "is_top_up_void": tap.is_top_up_void,
+        "is_credit": tap.is_credit,
         "is_disputed": transaction.written in account.disputed,
     }
 

@@ -320,4 +320,6 @@ def _time(time_ms: int | None, pattern: str) -> str:
 
 
 def describe_operation(tap: Fields) -> str:
+    if tap.get("is_credit"):
+        return "credit without receipt"
     return operation_label(Operation[tap["operation"].upper()], is_void=tap.get("is_top_up_void", False))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from mesh.core.currency import Currency
+from mesh.core.kinds import Operation
 from mesh.messages import _, join
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
@@ -71,4 +72,6 @@ def _line(line: AccountLine, currency: Currency) -> str:
     amount, left = currency.format(abs(line.change_minor)), currency.format(line.balance_minor)
     if line.operation is None:
         return f"       {sign} {amount} at {line.device_name}, balance {left} (not synced)"
-    return f"       {sign} {amount} {line.info.name} at {line.device_name}, balance {left}"
+    # Only the till's log can tell the two apart, and a tap does not wait for the disk.
+    name = "credit or returned deposit" if line.operation is Operation.REFUND else line.info.name
+    return f"       {sign} {amount} {name} at {line.device_name}, balance {left}"

@@ -16,7 +16,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis
 from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
@@ -84,6 +84,8 @@ class BranchTap:
     genesis: Genesis
     entry: Entry | None
     """None if the tap is known only from a proof, and its log has not arrived."""
+    is_credit: bool = False
+    """True for a credit without receipt, which has the same operation as the payment for returned deposits."""
 
     @property
     def device(self) -> str:
@@ -234,7 +236,16 @@ def read_entry(source: CaseSource, position: Transaction | SignedDecision) -> En
 
 
 def read_tap(source: CaseSource, transaction: Transaction) -> BranchTap:
-    return BranchTap(transaction, source.genesis(transaction.log), read_entry(source, transaction))
+    entry = read_entry(source, transaction)
+    is_refund = entry is not None and transaction.named_operation is Operation.REFUND
+    is_credit = is_refund and not _has_receipt(source, transaction)
+    return BranchTap(transaction, source.genesis(transaction.log), entry, is_credit)
+
+
+def _has_receipt(source: CaseSource, tap: Transaction) -> bool:
+    """Return True if the tap settled an order. The SALE entry then follows it, after at most a supplement."""
+    following = (entry for offset in (1, 2) for entry in source.entries_at(tap.log, tap.seq + offset))
+    return any(entry.kind == Kind.SALE and tap.tap_id in entry.body for entry in following)
 
 
 def _reissues_of_different_records(source: CaseSource, account: WristbandAccount) -> list[ConflictBranches]:

@@ -15,9 +15,11 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.commands.cases import cases
 from mesh.commands.venue import venue as venue_command
-from mesh.core.kinds import Role
+from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_CORROBORATION
+from mesh.entries.sale import LineKind, Order, SaleBody
+from mesh.entries.supplement import Supplement
 from mesh.shell.devices.device import open_device
 from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.office import write_office
@@ -25,6 +27,7 @@ from tests.support.devices.replicas import OFFLINE, device_with, office_with
 from tests.support.factory import Venue, Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband, uploads
 from tests.support.processes.programs import unwrap
+from tests.support.register import money_log
 
 
 @pytest.fixture
@@ -76,6 +79,21 @@ def test_show_puts_the_branches_side_by_side(scene, tmp_path):
     assert any("Bar A" in line and "Bar B" in line for line in lines)
     assert any("sale EUR 10.00" in line and "sale EUR 30.00" in line for line in lines)
     assert any("unblock --keep BRANCH" in line for line in lines)
+
+
+def test_history_tells_a_credit_without_receipt_from_a_returned_deposit(scene, tmp_path):
+    band = Wristband(VENUE, 2)
+    band.issue(scene.till, 500)
+    band.tap(scene.till, Operation.REFUND, 300)
+    deposit = band.tap(scene.till, Operation.REFUND, 200)
+    order = Order(b"", 0, 0, 0, (money_log.line(-200, kind=LineKind.CUP_BACK),))
+    scene.till.append(Kind.SUPPLEMENT, Supplement(1).encode())
+    scene.till.append(Kind.SALE, SaleBody(1, bytes(16), order, (money_log.by_tap(deposit, -1),)).encode())
+    band.tap(scene.till, Operation.REFUND, 100)
+    for directory in (device_with(scene, tmp_path / "device"), ledger_with(scene, tmp_path / "ledger")):
+        command = ("history", wristband_number(band.card), "--dir", directory)
+        assert [tap["is_credit"] for tap in json.loads(run(*command, "--json"))["taps"]] == [False, True, False, True]
+        assert run(*command).lower().count("credit without receipt") == 2
 
 
 def test_case_is_named_by_id_prefix_or_wristband(scene, tmp_path):

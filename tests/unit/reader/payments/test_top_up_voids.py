@@ -365,6 +365,13 @@ def test_statement_names_a_void(bar):
     assert "- EUR 450.00 top-up void at" in statement and "- EUR 50.00 payout at" in statement
 
 
+def test_statement_does_not_call_a_credit_a_refund(bar):
+    chip = top_up(bar)
+    bar.ring(Operation.REFUND, 300)
+    bar.hold(chip)
+    assert "+ EUR 3.00 credit or returned deposit at" in told(bar.hold(chip))
+
+
 @pytest.mark.parametrize("line", ["count 500", "close", "close the night"])
 async def test_shift_and_night_stay_open_during_a_correction(bar, line):
     top_up(bar)
