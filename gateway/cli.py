@@ -16,15 +16,19 @@ from gateway.backends.dead_letters import read_dead_letters
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.progress import read_clocks
 from gateway.backends.secret import format_secret, read_secrets
+from gateway.forwarding.plan import GatewayPlan, UpstreamPlan, plan_gateway
 from gateway.forwarding.service import forward, report_status
-from gateway.upstreams.addresses import AnyAddress, display_name, parse_upstreams
+from gateway.settlement.options import ledger_options
+from gateway.upstreams.addresses import display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
+from mesh.core.ledger_address import LEDGER_PORT
 from mesh.errors import LocalError
-from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.keys import load_identity, read_device_certificates
+from mesh.shell.net.network import Endpoint
 from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
+from mesh.shell.service.program import EndpointType, Program, ProgramOptions, device_options, run_program
 
 SINCE_FORMATS: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M%z", "%Y-%m-%dT%H:%M%z")
 EARLIEST_ZONE: Final = timezone(timedelta(hours=14))
@@ -37,21 +41,46 @@ def gateway() -> None:
 
 @gateway.command()
 @device_options
-@click.pass_context
-def run(context: click.Context, options: ProgramOptions) -> None:
-    """Run the gateway until stopped. You can type: status, resend, quit."""
-    if not options.upstreams:
-        upstream = next(option for option in context.command.params if option.name == "upstreams")
-        raise click.MissingParameter(ctx=context, param=upstream)
+@click.option(
+    "--ledger-listen",
+    type=EndpointType(),
+    help=f"Address of this device's own ledger, if it has one [default: port {LEDGER_PORT}, on the host of --listen].",
+)
+@ledger_options
+def run(options: ProgramOptions, ledger_listen: Endpoint | None, shop_port: int | None, after_restore: bool) -> None:
+    """Run the gateway until stopped. You can type: status, resend, quit.
+
+    Unless --upstream names a settlement service, a device that also has the role settlement runs the ledger itself. Any
+    other gateway takes the ledger's address from the venue configuration, or else finds it on the local network.
+    """
     with exit_on_error():
-        addresses = parse_upstreams(options.upstreams)
+        plan = plan_gateway(options, read_device_certificates(options.directory)[1].roles, ledger_listen)
+        if after_restore and plan.ledger is None:
+            raise LocalError(
+                "this gateway runs no ledger; nothing was started. Pass --after-restore to the one that does"
+            )
+        body = partial(_run_gateway, plan, shop_port, after_restore)
         # Disable background forwarding: this command runs the upstreams itself, to serve `status` and `resend`.
-        options = replace(options, program="gateway", upstreams=())
-        run_program(options, partial(_run_gateway, addresses), role=Role.GATEWAY)
+        run_program(replace(options, program="gateway", upstreams=()), body, role=Role.GATEWAY, emit_ready=False)
 
 
-async def _run_gateway(addresses: list[AnyAddress], program: Program) -> None:
-    async with forward(program, addresses) as upstreams:
+async def _run_gateway(plan: GatewayPlan, shop_port: int | None, after_restore: bool, program: Program) -> None:
+    if plan.ledger is None:
+        if Role.SETTLEMENT in program.device.certificate.roles:
+            text = "this device runs no ledger of its own, because its upstream setting names a settlement service"
+            program.emit("note", text, text=text)
+        program.emit_ready()
+        await _serve_commands(program, plan.upstreams)
+        return
+    from gateway.own_ledger import run_own_ledger  # noqa: PLC0415  (other gateways need no ledger code)
+
+    async with run_own_ledger(program, plan, shop_port, new_epoch=after_restore) as ledger:
+        program.emit_ready(ledger=str(ledger))
+        await _serve_commands(program, replace(plan.upstreams, addresses=[ledger, *plan.upstreams.addresses]))
+
+
+async def _serve_commands(program: Program, plan: UpstreamPlan) -> None:
+    async with forward(program, plan) as upstreams:
         async for line in program.typed:
             match line.split():
                 case ["status"]:

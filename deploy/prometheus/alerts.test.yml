@@ -34,6 +34,18 @@ tests:
             exp_annotations: {summary: "Entries on gate are waiting for https://ledger:7443"}
       - {alertname: TapmeshBacklog, eval_time: 3m}
 
+  - name: a gateway without a ledger
+    interval: 1m
+    input_series:
+      - {series: 'tapmesh_warnings{instance="gate", code="no_ledger"}', values: 1x3}
+    alert_rule_test:
+      - {alertname: TapmeshNoLedger, eval_time: 0m}
+      - alertname: TapmeshNoLedger
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: gate, code: no_ledger}
+            exp_annotations: {summary: "gate has found no ledger"}
+
   - name: rejections, silence and fiscal delays
     interval: 1m
     input_series:

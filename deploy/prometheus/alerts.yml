@@ -33,6 +33,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Entries on {{ $labels.instance }} are waiting for {{ $labels.upstream }}"
+      - alert: TapmeshNoLedger
+        expr: tapmesh_warnings{code="no_ledger"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found no ledger"
       - alert: TapmeshDeadLetters
         expr: tapmesh_dead_letters > 0
         for: 1m

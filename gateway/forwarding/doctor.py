@@ -7,6 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from gateway.backends.credentials import read_credentials
+from gateway.forwarding.plan import LedgerSource, UpstreamPlan, plan_upstreams
 from gateway.upstreams.addresses import (
     BACKEND_ONLY_PROBLEM,
     BACKEND_ONLY_REMEDY,
@@ -17,8 +18,9 @@ from gateway.upstreams.addresses import (
 )
 from gateway.upstreams.postgres import PostgresAddress
 from gateway.upstreams.proxy import find_variable, is_excluded, is_local, select_proxy
+from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
+from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 
 _NAME = "upstream"
@@ -32,12 +34,15 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
     try:
         addresses = parse_upstreams(configured)
         _check_credentials(addresses, device.directory)
-        addresses = parse_upstreams(_running_upstreams(device)) or addresses
+        running = _running_upstreams(device)
+        plan = _plan(device, running or configured)
+        addresses = plan.addresses
         names = ", ".join(map(_describe_route, addresses))
     except LocalError as error:
         return [from_error(_NAME, error)]
+    ledger = _describe_ledger(plan)
     if not addresses:
-        return []
+        return ledger
     if any(isinstance(address, PostgresAddress) for address in addresses) and find_spec("psycopg") is None:
         return [
             Diagnosis(
@@ -47,12 +52,35 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
                 "pip install 'tapmesh[postgres]'",
             )
         ]
-    if is_backend_only(addresses):
+    if is_backend_only(addresses) and plan.source not in {LedgerSource.OWN, LedgerSource.CONFIGURATION}:
         return [Diagnosis(_NAME, Severity.REMARK, f"forwards to {names}; {BACKEND_ONLY_PROBLEM}", BACKEND_ONLY_REMEDY)]
     if _is_http_proxy_ignored(addresses):
         text = f"forwards to {names}, without a proxy: HTTP_PROXY does not apply to https"
         return [Diagnosis(_NAME, Severity.REMARK, text, "if this network needs the proxy, set HTTPS_PROXY too")]
-    return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {names}")]
+    return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {names}"), *ledger]
+
+
+def _plan(device: ExaminedDevice, urls: list[str]) -> UpstreamPlan:
+    settings, stored = device.settings, device.stored
+    mdns = isinstance(settings, LocalError) or not (settings.is_off("mdns") or settings.is_off("network"))
+    roles = [role for role in Role if device.has_role(role)]
+    return plan_upstreams(urls, roles, stored.config if isinstance(stored, StoreSummary) else None, mdns=mdns)
+
+
+def _describe_ledger(plan: UpstreamPlan) -> list[Diagnosis]:
+    match plan.source:
+        case LedgerSource.SETTINGS:
+            return []
+        case LedgerSource.OWN:
+            return [Diagnosis(_NAME, Severity.GOOD, "runs the ledger itself")]
+        case LedgerSource.CONFIGURATION:
+            return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {plan.configured}, from the venue configuration")]
+        case LedgerSource.MDNS:
+            todo = "if the ledger is elsewhere, run 'tapmesh venue edit --ledger URL' at the office"
+            return [Diagnosis(_NAME, Severity.REMARK, "searches this network for the ledger", todo)]
+        case LedgerSource.NONE:
+            text = "has no address for the ledger, and mDNS is off: no sale will be settled"
+            return [Diagnosis(_NAME, Severity.REMARK, text, "run 'tapmesh venue edit --ledger URL' at the office")]
 
 
 def _check_credentials(addresses: list[AnyAddress], directory: Path) -> None:

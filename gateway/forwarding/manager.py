@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from random import Random
@@ -20,20 +20,13 @@ from gateway.backends.delivery import EVENTS_INITIAL, EVENTS_MAX, DeliveryPolicy
 from gateway.backends.endpoint import BackendEndpoint
 from gateway.backends.ledger_updater import LedgerUpdater, open_ledger_updater
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
-from gateway.backends.notices import BackendNotice, BackendUnavailable, BackendWarning
+from gateway.backends.notices import BackendNotice, BackendUnavailable
 from gateway.backends.worker import DeliveryWorker
 from gateway.forward import LocalHead
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs, open_sender
-from gateway.upstreams.addresses import (
-    BACKEND_ONLY_PROBLEM,
-    BACKEND_ONLY_REMEDY,
-    AnyAddress,
-    BackendAddress,
-    WebAddress,
-    is_backend_only,
-)
-from gateway.upstreams.settlement import SettlementAddress
+from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
+from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.kinds import SELLING, Lane
 from mesh.entries.health import Fault, FaultCode, to_health_text
 from mesh.errors import StorageError, TapmeshError
@@ -68,8 +61,13 @@ class UpstreamStatus:
 class UpstreamManager:
     """The running upstreams of a device, created by :func:`open_upstreams`."""
 
-    def __init__(self, device: Device, backends: Sequence[BackendAddress], notify: Notify) -> None:
+    def __init__(
+        self, device: Device, backends: Sequence[BackendAddress], notify: Notify, nursery: trio.Nursery
+    ) -> None:
         self._device = device
+        self._nursery = nursery
+        self._services: dict[SettlementAddress, trio.CancelScope] = {}
+        self._rules_versions: dict[SettlementAddress, int] = {}
         self._backends = backends
         self._notify = notify
         self._ledger_error = _OPENING
@@ -87,6 +85,38 @@ class UpstreamManager:
     def addresses(self) -> list[AnyAddress]:
         """The upstreams, in the order of :meth:`statuses`."""
         return [*self.senders, *self._backends]
+
+    async def set_services(self, services: Sequence[SettlementAddress]) -> None:
+        """Forward to exactly these settlement services from now on."""
+        added = {service: trio.CancelScope() for service in services if service not in self._services}
+        self._services |= added
+        with trio.CancelScope(shield=True):  # Every service must get its sender.
+            for service, scope in added.items():
+                await self._nursery.start(self._run_sender, service, scope)
+        for service in self._services.keys() - set(services):
+            self._services.pop(service).cancel()
+            self._rules_versions.pop(service, None)
+            del self.senders[service]
+
+    async def _run_sender(
+        self, service: SettlementAddress, scope: trio.CancelScope, *, task_status: trio.TaskStatus[None]
+    ) -> None:
+        notify, on_rules_version = partial(self._notify, service), partial(self._record_rules_version, service)
+        with scope:
+            async with open_sender(self._device, service, notify, on_rules_version) as self.senders[service]:
+                task_status.started()
+                await trio.sleep_forever()
+
+    async def _record_rules_version(self, service: SettlementAddress, rules: int) -> None:
+        """Announce the newest accounting rules version that all of this device's settlement services support."""
+        self._rules_versions[service] = rules
+        if self._rules_versions.keys() == self._services.keys():
+            await announce_rules_version(self._device, min(self._rules_versions.values()))
+
+    def serial_at(self, service: SettlementAddress) -> int | None:
+        """Return the serial of the service that last responded at this address."""
+        client = self.senders[service].upstream
+        return client.peer.serial if isinstance(client, SettlementClient) and client.peer is not None else None
 
     def count_delivered(self, address: AnyAddress) -> int:
         """Count the entries or events delivered. A backend's count restarts when the local ledger is reopened."""
@@ -129,7 +159,7 @@ class UpstreamManager:
                 error = endpoint.last_error
                 return UpstreamStatus(str(backend), not error, remaining, refused, error)
         # Without the local ledger, no money entry is known to be delivered.
-        remaining = sum(branch.head.seq for branch in self._money_heads())
+        remaining = sum(branch.head.seq for branch in self.money_heads())
         return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=self._ledger_error)
 
     def alerts(self) -> Iterator[Alert]:
@@ -154,7 +184,7 @@ class UpstreamManager:
             if count := self.count_dead_letters(address):
                 yield Fault(FaultCode.DEAD_LETTERS, count, name)
 
-    def _money_heads(self) -> list[LocalHead]:
+    def money_heads(self) -> list[LocalHead]:
         logs = DeviceLogs(self._device)
         return [head for head in logs.heads() if logs.lane(head.log_id) is Lane.MONEY]
 
@@ -172,7 +202,7 @@ class UpstreamManager:
     async def _run_workers(self) -> None:
         device, yield_to_tap = self._device, self._device.precedence.yield_to_tap
         path, in_thread = device.identity.directory / LOCAL_LEDGER_FILE, device.surroundings.in_thread
-        async with open_ledger_updater(path, device.root, yield_to_tap, in_thread, self._money_heads) as updater:
+        async with open_ledger_updater(path, device.root, yield_to_tap, in_thread, self.money_heads) as updater:
             logs = DeviceLogs(device)
             ledger_sender = Sender(logs, updater, device.root, Random(), lambda notice: None)
             ledger_sender.is_acknowledgement_log = logs.is_acknowledgement_log
@@ -200,20 +230,6 @@ class UpstreamManager:
         )
 
 
-class _RulesVersionCollector:
-    """Announces the newest accounting rules version that all of this device's settlement services support."""
-
-    def __init__(self, device: Device, service_count: int) -> None:
-        self._device = device
-        self._service_count = service_count
-        self._versions: dict[SettlementAddress, int] = {}
-
-    async def record(self, service: SettlementAddress, rules: int) -> None:
-        self._versions[service] = rules
-        if len(self._versions) == self._service_count:
-            await announce_rules_version(self._device, min(self._versions.values()))
-
-
 def _first_leaf(errors: BaseExceptionGroup[TapmeshError]) -> BaseException:
     error: BaseException = errors
     while isinstance(error, BaseExceptionGroup):
@@ -228,17 +244,13 @@ async def open_upstreams(
     """Forward to `addresses` for the duration of the block, passing every notice to `notify`."""
     services = [address for address in addresses if isinstance(address, SettlementAddress)]
     backends = [address for address in addresses if not isinstance(address, SettlementAddress)]
-    upstreams, rules = UpstreamManager(device, backends, notify), _RulesVersionCollector(device, len(services))
-    async with trio.open_nursery() as nursery, AsyncExitStack() as stack:
-        for service in services:
-            sender = open_sender(device, service, partial(notify, service), partial(rules.record, service))
-            upstreams.senders[service] = await stack.enter_async_context(sender)
+    async with trio.open_nursery() as nursery:
+        upstreams = UpstreamManager(device, backends, notify, nursery)
+        await upstreams.set_services(services)
         if backends:
             nursery.start_soon(upstreams.run_backends)
             device.alerts.add_source(upstreams.alerts)
             device.faults.add_source(upstreams.faults)
-        if is_backend_only(addresses):
-            notify(addresses[0], BackendWarning(f"{BACKEND_ONLY_PROBLEM}. To do: {BACKEND_ONLY_REMEDY}"))
         device.upstreams = upstreams.statuses
         yield upstreams
         nursery.cancel_scope.cancel()

@@ -56,9 +56,8 @@ class UpstreamMetrics:
     def __init__(self, device: Device, upstreams: UpstreamManager) -> None:
         self._device, self._upstreams = device, upstreams
         self._path = device.identity.directory / BACKLOG_FILE
-        self._labels = dict(zip(upstreams.addresses, upstream_labels(upstreams.addresses), strict=True))
         self._saved = read_backlog_ages(self._path, *self._clock())
-        self._ages = {label: self._saved.get(label) or BacklogAge() for label in self._labels.values()}
+        self._ages = dict(self._saved)
         self._observing = trio.Lock()
 
     async def collect(self) -> list[Sample]:
@@ -66,10 +65,13 @@ class UpstreamMetrics:
         async with self._observing:
             await self._device.precedence.yield_to_tap()
             # Before the statuses: an item that is delivered in between must not count as a new one.
-            delivered = [self._upstreams.count_delivered(address) for address in self._labels]
+            addresses = self._upstreams.addresses
+            delivered = [self._upstreams.count_delivered(address) for address in addresses]
             statuses = await self._upstreams.statuses(list_dead_letters=False)
         samples, (_, now_s) = [], self._clock()
-        for (address, label), status, sent in zip(self._labels.items(), statuses, delivered, strict=True):
+        labels = list(upstream_labels(addresses))
+        self._ages = {label: self._ages.get(label) or BacklogAge() for label in labels}  # A ledger can move.
+        for address, label, status, sent in zip(addresses, labels, statuses, delivered, strict=True):
             if isinstance(address, SettlementAddress):
                 kind, backlog, rejected = "settlement", status.remaining, {REFUSED_LOGS: len(status.refused)}
             else:

@@ -139,7 +139,7 @@ SenderNotice = (
 )
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Sender:
     """Keeps one upstream ledger up to date with the local logs."""
 

@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import asdict
+from functools import partial
 from typing import Final
 
 import trio
 
 from gateway.backends import notices
 from gateway.forwarding import sender
+from gateway.forwarding.ledger_search import LedgerSearch
 from gateway.forwarding.manager import UpstreamManager, UpstreamNotice, open_upstreams
 from gateway.forwarding.metrics import UpstreamMetrics
-from gateway.upstreams.addresses import AnyAddress, parse_upstreams
+from gateway.forwarding.plan import UpstreamPlan, plan_upstreams
+from gateway.upstreams.addresses import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY, AnyAddress, is_backend_only
+from mesh.core.kinds import Role
 from mesh.shell.service.program import Program
 from mesh.shell.system.output import Json
 
@@ -93,11 +97,13 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     statuses, entries = await upstreams.statuses(), program.device.entries_held
     counters = [service.counters for service in upstreams.senders.values()]
     reached, remaining = all(status.reached for status in statuses), sum(status.remaining for status in statuses)
+    if not statuses:
+        reached, remaining = False, sum(uplink.remaining() for uplink in program.device.uplinks)
     refused = [text for status in statuses for text in status.refused]
     sent = sum(counts.sent for counts in counters)
     sent += sum(backend.delivered_count for backend in upstreams.workers)
     stored, published = sum(counts.stored for counts in counters), sum(counts.published for counts in counters)
-    state = "connected" if reached else "not connected"
+    state = "connected" if reached else "not connected" if statuses else "not found"
     text = (
         f"upstream {state}; {entries} entries stored, {remaining} pending, {sent} sent ({stored} new), "
         f"{published} acknowledgements published, {len(refused)} {'logs ' if counters else ''}rejected"
@@ -119,11 +125,17 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
 
 @asynccontextmanager
 async def forward(
-    program: Program, addresses: Sequence[AnyAddress], *, problems_only: bool = False
+    program: Program, plan: UpstreamPlan, *, problems_only: bool = False
 ) -> AsyncIterator[UpstreamManager]:
     """Forward for the duration of the block, reporting through the program's output and metrics."""
+    addresses = plan.addresses
     reporter = UpstreamReporter(program, len(addresses), problems_only=problems_only)
+    warn = partial(_warn, program, addresses)
     async with open_upstreams(program.device, addresses, reporter.report) as upstreams, trio.open_nursery() as nursery:
+        if plan.searches:
+            await nursery.start(LedgerSearch(program, upstreams, warn).run)
+        elif is_backend_only(addresses):
+            warn(f"{BACKEND_ONLY_PROBLEM}. To do: {BACKEND_ONLY_REMEDY}")
         if program.monitor.is_enabled:
             metrics = UpstreamMetrics(program.device, upstreams)
             program.monitor.add_collector("upstreams", metrics.collect)
@@ -132,14 +144,21 @@ async def forward(
         nursery.cancel_scope.cancel()
 
 
+def _warn(program: Program, addresses: Sequence[AnyAddress], text: str) -> None:
+    program.emit("warning", f"WARNING: {text}", upstream=str(addresses[0]) if addresses else None, text=text)
+
+
 def forward_beside(program: Program, upstreams: Sequence[str]) -> Awaitable[None]:
     """Forward in the background of a reader, courier or replica until it exits.
 
     This is a plain function so that an invalid address fails before the program prints READY.
     """
-    return _forward(program, parse_upstreams(upstreams))
+    device, options = program.device, program.options
+    roles = device.certificate.roles - {Role.SETTLEMENT}  # Only `gateway run` runs a ledger.
+    plan = plan_upstreams(upstreams, roles, device.venue.document(), mdns=options.mdns and options.network)
+    return _forward(program, plan)
 
 
-async def _forward(program: Program, addresses: Sequence[AnyAddress]) -> None:
-    async with forward(program, addresses, problems_only=True):
+async def _forward(program: Program, plan: UpstreamPlan) -> None:
+    async with forward(program, plan, problems_only=True):
         await trio.sleep_forever()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from random import Random
@@ -132,9 +132,14 @@ async def open_sender(
         is_acknowledgement_log=logs.is_acknowledgement_log,
         has_postings=device.views.closes.has_postings,
     )
+
+    def alerts() -> Iterator[Alert]:
+        if text := epochs.warning():
+            yield Alert("settlement", text)
+        yield from (Alert("acknowledgements", *warning) for warning in batches.warnings())
+
     device.uplinks.append(sender)
-    device.alerts.add_source(lambda: [Alert("settlement", text)] if (text := epochs.warning()) else [])
-    device.alerts.add_source(lambda: [Alert("acknowledgements", *warning) for warning in batches.warnings()])
+    device.alerts.add_source(alerts)
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sender.run)
@@ -143,6 +148,7 @@ async def open_sender(
             nursery.cancel_scope.cancel()
     finally:
         device.uplinks.remove(sender)
+        device.alerts.remove_source(alerts)
         await client.close()
 
 

@@ -31,7 +31,7 @@ class Office:
     def __init__(
         self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, sources: Iterable[Source[Any]]
     ) -> None:
-        self.venue = venue
+        self.venue, self.network = venue, network
         self.sync = BackgroundSync(venue, network)
         self.joining = JoinListener(venue, joining)
         self.loaders = {source: Loader(source, venue, self.sync) for source in (REPLICA, *sources)}

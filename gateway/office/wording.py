@@ -34,6 +34,7 @@ PAGE_WORDING: Final = {
     "--iban must give": "the IBAN must be that of",
     "--iban must be": "the IBAN must be",
     "--bic is not": "the BIC is not",
+    "settlement service with --ledger": "settlement service in this form",
     "Check --ledger": "Check the ledger's address",
     "Leave out --date": "Leave the execution date empty",
 }

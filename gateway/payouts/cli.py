@@ -84,7 +84,7 @@ def run(
         print_json(reports.plan_document(plan, run_id))
     elif run_id is not None:
         echo(f"Signed run {short_id(run_id)}. No money moves until you export it and submit the files. Next:")
-        echo(f"  {office_command(venue, 'payouts', 'export', short_id(run_id))} --ledger URL --name NAME --iban IBAN")
+        echo(f"  {office_command(venue, 'payouts', 'export', short_id(run_id))} --name NAME --iban IBAN")
     elif plan.payments:
         echo_lines(f"This cannot be signed yet: {obstacle}." for obstacle in plan.obstacles)
         echo("Preview: nothing was signed." + ("" if plan.obstacles else " To go ahead, add --sign."))
@@ -95,7 +95,11 @@ def run(
 @payouts.command()
 @click.argument("name", metavar="[RUN]", required=False)
 @venue_option
-@click.option("--ledger", metavar="URL", required=True, help="The settlement service, as https://HOST:PORT.")
+@click.option(
+    "--ledger",
+    metavar="URL",
+    help="The settlement service, as https://HOST:PORT [default: from the venue configuration, or found by mDNS].",
+)
 @click.option("--name", "holder", metavar="NAME", help="Holder of the account to pay from, for SEPA transfers.")
 @click.option("--iban", help="IBAN of the account to pay from.")
 @click.option("--bic", default="", help="Its BIC, if your bank requires it.")
@@ -116,7 +120,7 @@ def export(  # noqa: PLR0913 - one parameter per option
     name: str | None,
     venue: Path,
     *,
-    ledger: str,
+    ledger: str | None,
     holder: str | None,
     iban: str | None,
     bic: str,
@@ -135,7 +139,7 @@ def export(  # noqa: PLR0913 - one parameter per option
     """
     debtor = make_debtor(holder or "", iban or "", bic) if holder or iban or bic else None
     options = ExportOptions(datetime.now().astimezone().date(), debtor, day.date() if day else None, decimal_comma)
-    office = connect_office(venue, network, parse_upstream(ledger))
+    office = connect_office(venue, network, None if ledger is None else parse_upstream(ledger))
     prepare_directory(out)
     _fetch_entries(venue, network)
     with open_claims(venue, page, use_page=not no_page) as claims, page_errors("No file was written"):

@@ -3,34 +3,67 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import trio
 
-from gateway.upstreams.settlement import SettlementAddress, SettlementClient
+from gateway.upstreams.discovery import discover_ledgers
+from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
 from mesh.commands.publish import sync_with_devices
+from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.payouts.procedure import Heads
 from mesh.payouts.runs import PayoutRefused
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.office.payouts import DirectoryOffice
+from mesh.shell.office.state import load_office
 from mesh.shell.system.garbage_collector import collect_closed_devices
+
+_SEARCH_S: Final = 15.0
 
 
 def connect_office(venue: Path, network: Mapping[str, Any], ledger: SettlementAddress | None = None) -> DirectoryOffice:
-    """`network` has the arguments of `sync_with_devices`. Only an export needs `ledger`."""
+    """`network` has the arguments of `sync_with_devices`. Without `ledger`, an export finds it as a gateway does."""
 
     def sync() -> None:
         collect_closed_devices()
         sync_with_devices(venue, **network, quiet=True)
 
     def ledger_heads() -> Heads:
-        assert ledger is not None
-        return trio.run(_fetch_manager_heads, venue, ledger)
+        address = ledger or trio.run(partial(find_ledger, venue, network["interface"], mdns=network["mdns"]))
+        return trio.run(_fetch_manager_heads, venue, address)
 
     return DirectoryOffice(venue, sync, ledger_heads)
+
+
+async def find_ledger(venue: Path, interface: str | None, *, mdns: bool) -> SettlementAddress:
+    """Return the address in the venue configuration, or else discover the event's only settlement service.
+
+    Offices that asked different ledgers could both pay, so this does not choose among several.
+    """
+    if configured := (await load_office(venue, read_only=True)).config.ledger:
+        return parse_upstream(configured)
+    active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
+    services = {device.serial for device in active if Role.SETTLEMENT in device.roles}
+    found: list[SettlementAddress] = []
+
+    async def on_verified(address: SettlementAddress, serial: int) -> None:
+        found.append(address)
+        search.cancel()
+
+    if mdns and len(services) == 1:
+        identity = load_identity(venue / MANAGER_DIRECTORY)
+        with trio.move_on_after(_SEARCH_S) as search:
+            await discover_ledgers(identity, interface, on_verified, is_revoked=lambda serial: serial not in services)
+    if not found:
+        cause = "the event has several ledgers" if len(services) > 1 else "no ledger was found on this network"
+        raise PayoutRefused(
+            f"{cause}. No file was written. Give the address of the running settlement service with --ledger"
+        )
+    return found[0]
 
 
 async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> Heads:

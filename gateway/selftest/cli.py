@@ -12,7 +12,7 @@ from gateway.selftest.preconditions import NotPrepared, RegisterUnderTest, Selft
 from gateway.selftest.prompts import OperatorInput, OperatorPrompts
 from gateway.selftest.scenarios import TESTS, SelftestResult, SelftestRunner, SelftestVerdict
 from gateway.selftest.web_shop import ORDER_PREFIX, ShopClient
-from gateway.settlement.api.shop import SHOP_PORT
+from gateway.settlement.options import SHOP_PORT
 from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError

@@ -14,10 +14,11 @@ import trio
 
 from gateway.settlement.api.app import ServiceEvents, run_settlement
 from gateway.settlement.api.service import UploadSummary
-from gateway.settlement.api.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, ShopListener
+from gateway.settlement.api.shop import shop_listener
 from gateway.settlement.audit import audit
 from gateway.settlement.file_store import MIGRATED_FILE
 from gateway.settlement.opening import configured_database, locate_ledger
+from gateway.settlement.options import ledger_options
 from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
@@ -70,19 +71,10 @@ def settlement() -> None:
     help="Address to listen on; port 0 selects a free port.",
 )
 @click.option(
-    "--shop",
-    "shop_port",
-    type=click.IntRange(0, 65535),
-    is_flag=False,
-    flag_value=SHOP_PORT,
-    help=f"Serve the stock API for an online shop, on loopback only [port: {SHOP_PORT}].",
+    "--mdns/--no-mdns", default=True, help="Let gateways find this service, unless it is on loopback [default: yes]."
 )
-@click.option(
-    "--after-restore",
-    is_flag=True,
-    help="Make gateways reconcile the entire ledger. Use after restoring from a disk copy; not needed for files "
-    "created by 'settlement backup'.",
-)
+@click.option("--interface", help="Announce the service only on the network interface with this IPv4 address.")
+@ledger_options
 @metrics_option()
 @_JSON
 def run(
@@ -92,6 +84,9 @@ def run(
     after_restore: bool,
     metrics: Endpoint | None,
     as_json: bool,
+    *,
+    mdns: bool,
+    interface: str | None,
 ) -> None:
     """Accept entries from gateways until stopped (Ctrl-C).
 
@@ -116,12 +111,6 @@ def run(
     def note(text: str) -> None:
         output.emit("note", text, text=text)
 
-    def shop_opened(port: int) -> None:
-        url = f"http://{Endpoint(LOOPBACK, port)}"
-        secret = directory / SECRET_FILE
-        text = f"SHOP {url}; its secret is in {secret}"
-        output.emit("shop", text, address=url, port=port, secret=str(secret))
-
     def on_active(port: int) -> None:
         url = f"https://{Endpoint(listen.host, port)}"
         is_test = load_identity(directory).root.is_test
@@ -134,13 +123,15 @@ def run(
 
     async def main() -> None:
         events = ServiceEvents(note, on_upload, on_active, on_standby)
-        shop = None if shop_port is None else ShopListener(shop_port, shop_opened)
+        shop = shop_listener(shop_port, directory, output)
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with (
                 open_monitor(metrics, "settlement", directory, output) as monitor,
                 trio.open_nursery() as nursery,
             ):
-                start = partial(run_settlement, new_epoch=after_restore, shop=shop, monitor=monitor)
+                start = partial(
+                    run_settlement, new_epoch=after_restore, shop=shop, monitor=monitor, mdns=mdns, interface=interface
+                )
                 nursery.start_soon(start, directory, listen.host, listen.port, events)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()

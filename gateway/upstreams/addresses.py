@@ -75,8 +75,8 @@ BACKEND_ONLY_PROBLEM: Final = (
     "renew, and guests who have money are declined at the offline ceiling"
 )
 BACKEND_ONLY_REMEDY: Final = (
-    "before opening, enrol a device with --role settlement, run 'tapmesh settlement run --dir DIR --listen "
-    "127.0.0.1:7443' beside the gateway, and add https://127.0.0.1:7443 as an upstream (docs/BACKENDS.md)"
+    "before opening, enrol a device with the roles gateway and settlement, which runs the ledger itself, or start "
+    "'tapmesh settlement run' and add its address as an upstream (docs/BACKENDS.md)"
 )
 
 

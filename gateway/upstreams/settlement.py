@@ -217,11 +217,11 @@ class SettlementClient:
             if Role.SETTLEMENT not in peer.roles:
                 raise NotSettlementService(
                     f"the server at {self.address} is {peer.name!r}, which lacks the settlement role, so it was sent "
-                    f"nothing. Give the address of this venue's settlement service with --upstream"
+                    f"nothing. Correct the address in --upstream or in the venue configuration"
                 )
             self.peer, self._peer_der = peer, der
         if self._is_revoked(self.peer.serial):
             raise NotSettlementService(
                 f"the settlement service at {self.address}, {self.peer.name!r}, was revoked, so forwarding to it "
-                "has stopped. Sales stay queued; choose another service with --upstream"
+                "has stopped. Sales stay queued until this device is given another service's address"
             )

@@ -90,6 +90,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh fiscal export 2031.zip --dir ./settlement",
     ),
     "gateway": (
+        "tapmesh gateway run --dir ./gateway",
         "tapmesh gateway run --dir ./gateway --upstream https://192.0.2.20:7443 --zone north",
         "tapmesh gateway run --dir ./gateway --upstream json+https://shop.example/taps --zone north",
         "tapmesh gateway secret --dir ./gateway",

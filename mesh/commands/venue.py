@@ -129,6 +129,7 @@ def init(
 @click.argument("name", required=False)
 @_ROLES
 @venue_option
+@click.option("--zone", help="Zone of the device NAME [default: as in the device list].")
 @click.option("--request", type=FILE, help="Request file from 'tapmesh device request'.")
 @click.option("--out", type=FILE, help="Response file to create, for 'tapmesh device accept'.")
 @click.option("--device", "directory", type=DIRECTORY, help="Create and enrol a device in this local directory.")
@@ -144,6 +145,8 @@ def enrol_command(
     request: Path | None,
     out: Path | None,
     directory: Path | None,
+    *,
+    zone: str | None,
     **bulk: Any,
 ) -> None:
     """Enrol the device NAME, or issue join codes for a list of devices.
@@ -160,12 +163,12 @@ def enrol_command(
     paths = (request, out, directory)
     with exit_on_error():
         match name, bulk["source"]:
-            case None, Path() as source if not granted and paths == (None, None, None):
+            case None, Path() as source if not granted and paths == (None, None, None) and zone is None:
                 page, hours = bulk["page"], bulk["hours"]
                 enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
             case str(), None if granted and not any(bulk.values()):
                 sync_registry(venue)
-                _enrol_one(plain_name(name), granted, venue, paths)
+                _enrol_one(plain_name(name), granted, zone and plain_name(zone), venue, paths)
             case _:
                 raise BadEnrolmentOptions(
                     "pass either NAME and --role for one device, or --from for a list; no device was enrolled"
@@ -173,23 +176,29 @@ def enrol_command(
 
 
 def _enrol_one(
-    name: str, granted: frozenset[Role], venue: Path, paths: tuple[Path | None, Path | None, Path | None]
+    name: str,
+    granted: frozenset[Role],
+    zone: str | None,
+    venue: Path,
+    paths: tuple[Path | None, Path | None, Path | None],
 ) -> None:
     match paths:
         case None, None, Path() as directory:
-            _enrol_locally(name, granted, venue, directory)
+            _enrol_locally(name, granted, zone, venue, directory)
         case Path() as request, Path() as out, None:
-            _enrol_by_file(name, granted, venue, request, out)
+            _enrol_by_file(name, granted, zone, venue, request, out)
         case _:
             raise BadEnrolmentOptions("pass either --request and --out, or --device; no device was enrolled")
 
 
-def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request_file: Path, out: Path) -> None:
+def _enrol_by_file(
+    name: str, roles: frozenset[Role], zone: str | None, venue: Path, request_file: Path, out: Path
+) -> None:
     request = read_request(request_file)
     if request.name != name:
         raise BadEnrolmentOptions(f"that request is for {request.name!r}, not for {name!r}; no device was enrolled")
     require_absent(out)
-    certificate, response = trio.run(enrol, venue, request, roles)
+    certificate, response = trio.run(enrol, venue, request, roles, zone)
     write_new_file(out, response, private=True)
     echo(f"Certificate issued: {describe_device(certificate)}")
     echo("Check that the device showed the same fingerprint.")
@@ -197,7 +206,7 @@ def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request_file:
     echo(f"Then, to tell the other devices: {office_command(venue, 'venue', 'publish')}")
 
 
-def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Path) -> None:
+def _enrol_locally(name: str, roles: frozenset[Role], zone: str | None, venue: Path, directory: Path) -> None:
     open_authority(venue / AUTHORITY_DIRECTORY)  # Fail before generating keys if the event does not exist.
     require_no_certificate(directory)
     # A rejected or interrupted enrolment leaves a request without a certificate. Resume from it.
@@ -207,7 +216,7 @@ def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Pa
         raise BadEnrolmentOptions(
             f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; no device was enrolled"
         )
-    certificate, response = trio.run(enrol, venue, request, roles)
+    certificate, response = trio.run(enrol, venue, request, roles, zone)
     _accepted, entries = accept_response(directory, response)
     echo(f"Enrolled: {describe_device(certificate)}")
     echo(f"Device directory: {directory} (imported {format_entries(entries)})")
@@ -282,6 +291,12 @@ def starter_command(venue: Path, out: Path) -> None:
     help="Public address of the guest page, for the QR codes at bars and on receipts. An empty value removes it.",
 )
 @click.option(
+    "--ledger",
+    metavar="URL",
+    help="Address of a settlement service that gateways cannot find on their network, as https://HOST:PORT. An empty "
+    "value removes it.",
+)
+@click.option(
     "--reissue-code/--no-reissue-code",
     default=None,
     help="Ask for a wristband's access code before replacing it (recommended). Each use prints a new PIN with which "
@@ -301,6 +316,7 @@ def edit(  # noqa: PLR0913  (one for each option)
     courier_zones: tuple[tuple[str, int], ...],
     large_top_up: str | None,
     guest_page: str | None,
+    ledger: str | None,
     reissue_code: bool | None,
     **seller: str | None,
 ) -> None:
@@ -318,6 +334,7 @@ def edit(  # noqa: PLR0913  (one for each option)
             courier_zones=courier_zones,
             fiscal=fiscal,
             guest_page=guest_page,
+            ledger=ledger,
             reissue_code=reissue_code,
             allow_ntag=allow_ntag,
             newest_rules=newest_rules,
@@ -373,6 +390,8 @@ def _print_configuration(config: VenueConfig) -> None:
         echo(f"Fiscal mode: {config.fiscal.name}. Every sale must reach the fiscal API within a day")
     if config.guest_page:
         echo(f"Guest page: {config.guest_page}")
+    if config.ledger:
+        echo(f"Ledger: {config.ledger}")
     if config.chip_key_ids is not None:
         echo(f"Keyed wristbands: {describe_setting(KeySettings.of(config))}")
     if config.reissue_needs_code:

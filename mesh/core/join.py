@@ -19,7 +19,7 @@ rather than stored, so a crash between two writes can neither lose a code nor le
 from __future__ import annotations
 
 import hmac
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final
@@ -30,7 +30,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import EnrolmentRequest
 from mesh.core.join_code import SECRET_BYTES, secret_digest
-from mesh.core.kinds import Role
+from mesh.core.kinds import SELLING, Role
 from mesh.core.text import printable
 from mesh.core.zone import plain_zone
 from mesh.errors import PeerError
@@ -166,6 +166,16 @@ def find_line(lines: Iterable[JoinSheetLine], venue_id: bytes, secret: bytes) ->
 
 
 # -- Admission ---------------------------------------------------------------------------------------------------------
+
+
+def roles_problem(roles: Collection[Role]) -> str | None:
+    """Return why no program can run a device with these roles, or None."""
+    if Role.SETTLEMENT in roles and not {*SELLING, Role.COURIER}.isdisjoint(roles):
+        return (
+            "the role settlement cannot be combined with reader, till or courier: enrol a separate device with the "
+            "roles gateway and settlement, which may run on the same machine"
+        )
+    return None
 
 
 def find_name_holder(place: DeviceAssignment, issued: Iterable[DeviceCertificate]) -> DeviceCertificate | None:

@@ -48,6 +48,7 @@ class FaultCode(StrEnum):
     FISCAL_STOPPED = "fiscal_stopped"
     KEY_MISSING = "key_missing"
     NFC_READER_LOST = "nfc_reader_lost"
+    NO_LEDGER = "no_ledger"
 
 
 class Fault(NamedTuple):

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from mesh.core.device_name import check_device_name, folded_name
-from mesh.core.join import DeviceAssignment
+from mesh.core.join import DeviceAssignment, roles_problem
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import JOIN_DEVICES_MAX
@@ -89,11 +89,14 @@ def _parse_row(texts: Mapping[str, str], zones: Sequence[str], *, suggest: bool)
         f"{quoted(role)} is not a role{suggestion(role, _ROLES if suggest else ())}; choose from {', '.join(_ROLES)}"
         for role in [role for role in given if role not in _ROLES][: len(_ROLES)]
     ]
+    roles = frozenset(_ROLES[role] for role in given if role in _ROLES)
+    if (conflict := roles_problem(roles)) is not None:
+        problems.append(conflict)
     zone = texts.get("zone") or None
     if zone is not None and zone not in zones:
         hint = suggestion(zone, zones if suggest else ())
         problems.append(f"zone {quoted(zone)} is not in the venue configuration{hint}")
-    return DeviceAssignment(texts["name"], frozenset(_ROLES[role] for role in given if role in _ROLES), zone), problems
+    return DeviceAssignment(texts["name"], roles, zone), problems
 
 
 def _list_error(problems: str) -> BadDeviceList:

@@ -19,7 +19,7 @@ from mesh.commands.publish import office_command
 from mesh.commands.revoke_text import preview_lines
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
-from mesh.core.join import DeviceAssignment, JoinCodeStatus
+from mesh.core.join import DeviceAssignment, JoinCodeStatus, roles_problem
 from mesh.core.kinds import SELLING, Role
 from mesh.dashboard.sections import device_state
 from mesh.entries.rules import RULES_INITIAL, RULES_LATEST, RULES_WRITERS
@@ -43,7 +43,7 @@ ROLES: Final = {
     Role.READER: "Reader: sells at a bar",
     Role.TILL: "Till: tops up and pays out",
     Role.GATEWAY: "Gateway: forwards sales to the ledger",
-    Role.SETTLEMENT: "Settlement service: keeps the ledger",
+    Role.SETTLEMENT: "Settlement service: keeps the ledger, usually on the gateway",
     Role.COURIER: "Courier: carries sales between zones",
 }
 
@@ -114,6 +114,8 @@ def add_device(form: Submission) -> Page:
         raise LocalError(problem)
     if not roles:
         raise LocalError("choose at least one role")
+    if (problem := roles_problem(roles)) is not None:
+        raise LocalError(problem)
     if zone not in trio.run(load_office, form.venue).config.zones:
         raise LocalError("choose one of the event's zones")
     authority = open_authority(form.venue / AUTHORITY_DIRECTORY)

@@ -66,7 +66,9 @@ def _office(form: Submission, ledger: SettlementAddress | None = None) -> Direct
     def sync() -> None:
         form.sync()
 
-    return replace(connect_office(form.venue, {}, ledger), sync=sync)
+    settings = form.office.network
+    network = {"mdns": settings.mdns, "interface": next(iter(settings.interfaces or ()), None)}
+    return replace(connect_office(form.venue, network, ledger), sync=sync)
 
 
 @routes.page("/payouts")
@@ -145,7 +147,8 @@ def export(form: Submission) -> Done:
     account = form.text("holder"), form.text("iban"), form.text("bic")
     debtor = make_debtor(*account) if any(account) else None
     options = ExportOptions(today(), debtor, parse_day(form.text("day")), form.flag("decimal_comma"))
-    office, directory = _office(form, parse_upstream(form.text("ledger"))), export_directory(form.venue, _BANK_FILES)
+    ledger = parse_upstream(form.text("ledger")) if form.text("ledger") else None
+    office, directory = _office(form, ledger), export_directory(form.venue, _BANK_FILES)
     with open_claims(form.venue, use_page=not form.flag("no_page")) as claims:
         claims.fetch()
         exporter = Exporter(claims.store.load(), claims.commitments, options)

@@ -91,6 +91,7 @@ def _values(config: VenueConfig) -> dict[str, str]:
         "rounding": "none" if rounding == NO_ROUNDING else _typed(config, config.currency.format(rounding)),
         "large_top_up": "" if large is None else _typed(config, config.currency.format(large)),
         "guest_page": config.guest_page or "",
+        "ledger": config.ledger or "",
         "fiscal": NO_FISCAL if config.fiscal is None else config.fiscal.value,
     }
 
@@ -154,6 +155,11 @@ def change_venue(form: Submission) -> Done:
     edited = _edited(form, _values(config))
     seller = seller_changes({field: edited.pop(field, None) for field in SELLER_OPTIONS}, config)
     return _apply(form, SettingsChange(seller=seller, **edited))
+
+
+@routes.action("/settings/ledger", "Saving the ledger's address")
+def change_ledger(form: Submission) -> Done:
+    return _apply(form, SettingsChange(**_edited(form, {"ledger": None})))
 
 
 @routes.action("/settings/guest-page", "Writing the guest page's settings")

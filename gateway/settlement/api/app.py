@@ -28,6 +28,7 @@ from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report_process import LedgerReporter
 from gateway.settlement.storage.store import ActiveLedger, LedgerStore
+from gateway.upstreams.announcements import announce_ledger
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.net.connection import flatten_errors
@@ -49,7 +50,16 @@ class ServiceEvents:
     state: ServiceState = field(default_factory=ServiceState)
 
 
-async def run_settlement(
+@dataclass(frozen=True, slots=True)
+class ServiceOptions:
+    new_epoch: bool = False
+    shop: ShopListener | None = None
+    mdns: bool = False
+    """Announce the service, on `interface` or wherever it listens."""
+    interface: str | None = None
+
+
+async def run_settlement(  # noqa: PLR0913  (one for each option of the command)
     directory: Path,
     host: str,
     port: int,
@@ -58,6 +68,8 @@ async def run_settlement(
     new_epoch: bool = False,
     shop: ShopListener | None = None,
     monitor: Monitor | None = None,
+    mdns: bool = False,
+    interface: str | None = None,
 ) -> None:
     """Serve until cancelled. `shop` enables the online shop API."""
     identity = load_identity(directory)
@@ -66,18 +78,35 @@ async def run_settlement(
     monitor = monitor or Monitor()
     metrics = SettlementMetrics(monitor, events.state, identity.certificate, store.kind)
     store.add_collectors(monitor)
+    options = ServiceOptions(new_epoch, shop, mdns, interface)
     with lock_directory(directory):
-        listeners = await listen(host, port)
-        shop_listeners: list[trio.SocketListener] = []
-        try:
-            shop_secrets = [] if shop is None else read_shop_secrets(directory)
-            shop_listeners = [] if shop is None else await shop.listen()
-            async with trio.open_nursery() as nursery:
-                await nursery.start(serve_status, events.state, identity, events.report)
-                await _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets).run(new_epoch)
-        finally:
-            for listener in (*listeners, *shop_listeners):
-                listener.socket.close()
+        async with trio.open_nursery() as nursery:
+            await nursery.start(serve_status, events.state, identity, events.report)
+            await serve_ledger(identity, store, await listen(host, port), events, metrics, options)
+
+
+async def serve_ledger(
+    identity: Identity,
+    store: LedgerStore,
+    listeners: Sequence[trio.SocketListener],
+    events: ServiceEvents,
+    metrics: SettlementMetrics,
+    options: ServiceOptions,
+) -> None:
+    """Serve until cancelled, then close `listeners`. The caller must hold the directory lock."""
+    shop, shop_listeners = options.shop, list[trio.SocketListener]()
+    try:
+        shop_secrets = [] if shop is None else read_shop_secrets(identity.directory)
+        shop_listeners = [] if shop is None else await shop.listen()
+        process = _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets)
+        async with trio.open_nursery() as nursery:
+            for listener in listeners if options.mdns else ():
+                host, port = listener.socket.getsockname()[:2]
+                nursery.start_soon(announce_ledger, identity.root.venue_id, host, port, options.interface)
+            await process.run(options.new_epoch)
+    finally:
+        for listener in (*listeners, *shop_listeners):
+            listener.socket.close()
 
 
 @dataclass(frozen=True, slots=True)

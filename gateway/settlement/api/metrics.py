@@ -43,7 +43,17 @@ CONTACT_AGE: Final = Metric(
 class SettlementMetrics:
     """Reports on `state` through `monitor`. Only the collector ``ledger`` waits for the ledger's thread."""
 
-    def __init__(self, monitor: Monitor, state: ServiceState, certificate: DeviceCertificate, store_kind: str) -> None:
+    def __init__(
+        self,
+        monitor: Monitor,
+        state: ServiceState,
+        certificate: DeviceCertificate,
+        store_kind: str,
+        *,
+        in_gateway: bool = False,
+    ) -> None:
+        """A gateway reports its own entries and warnings, so `in_gateway` leaves out the metrics with those names."""
+        self._in_gateway = in_gateway
         self._state, self._certificate, self._store_kind = state, certificate, store_kind
         self._commits, self._refusals = Histogram(COMMIT_BUCKETS_S), 0
         monitor.add_check(self._obstacle)
@@ -90,14 +100,17 @@ class SettlementMetrics:
         """Read the ledger's memory and its table of conflicts. Whether it balances would take a scan."""
         names = {usage.device.serial: usage.device.name for usage in ledger.quotas.all()}
         revoked, now_ms = ledger.revoked_serials(), unix_ms()
+        contacts = [
+            CONTACT_AGE.sample(max(0, now_ms - last_ms) / 1000, names.get(serial, f"{serial:x}"), f"{serial:x}")
+            for serial, last_ms in contacts_ms.items()
+            if serial not in revoked
+        ]
+        if self._in_gateway:
+            return contacts
         return [
             ENTRIES.sample(ledger.count_entries()),
             UNVERIFIED.sample(ledger.count_unverified()),
             DOUBLE_SPENDS.sample(ledger.count_double_spent(_DOUBLE_SPENDS_MAX)),
             *warning_samples([*ledger_alerts(ledger, self._certificate, balanced=True), *output_alerts()]),
-            *(
-                CONTACT_AGE.sample(max(0, now_ms - last_ms) / 1000, names.get(serial, f"{serial:x}"), f"{serial:x}")
-                for serial, last_ms in contacts_ms.items()
-                if serial not in revoked
-            ),
+            *contacts,
         ]

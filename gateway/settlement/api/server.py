@@ -50,14 +50,14 @@ def require_settlement(identity: Identity) -> None:
         )
 
 
-async def listen(host: str, port: int) -> list[trio.SocketListener]:
+async def listen(host: str, port: int, option: str = "--listen (or --shop)") -> list[trio.SocketListener]:
     """Bind the address, or raise :class:`AddressTaken`. Port 0 selects a free port."""
     try:
         return await trio.open_tcp_listeners(port, host=host)
     except OSError as error:
         raise AddressTaken(
             f"cannot listen on {host}:{port} ({error.strerror or error}). Nothing was started; every sale stays on the "
-            "devices until a service runs. Free the port, or choose another with --listen (or --shop)"
+            f"devices until a service runs. Free the port, or choose another with {option}"
         ) from error
 
 

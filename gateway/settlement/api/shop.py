@@ -31,11 +31,11 @@ from gateway.settlement.api.service import SettlementService, error_response, me
 from mesh.errors import LocalError
 from mesh.limits import SHOP_CONNECTIONS_MAX, SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
 from mesh.shell.system.files import AlreadyExists, read_secret_lines, write_new_file
+from mesh.shell.system.output import Output
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.server import serve_client
 
-SHOP_PORT: Final = 7444
 SECRET_FILE: Final = "shop-secret"
 LOOPBACK: Final = "127.0.0.1"
 _SECRET_BYTES: Final = 32
@@ -76,6 +76,16 @@ class ShopListener:
         listeners = await listen(LOOPBACK, self.port)
         self.on_listening(listeners[0].socket.getsockname()[1])
         return listeners
+
+
+def shop_listener(port: int | None, directory: Path, output: Output) -> ShopListener | None:
+    """Return the listener for the option `--shop`, which prints its address."""
+
+    def on_listening(port: int) -> None:
+        url, secret = f"http://{LOOPBACK}:{port}", directory / SECRET_FILE
+        output.emit("shop", f"SHOP {url}; its secret is in {secret}", address=url, port=port, secret=str(secret))
+
+    return None if port is None else ShopListener(port, on_listening)
 
 
 class ShopApi:

@@ -30,7 +30,7 @@ async def serve_status(
     """Serve the status socket until cancelled. Queries run in the ledger's thread, so a hung ledger fails the probe."""
 
     async def document() -> dict[str, Json]:
-        settlement, alerts = await _describe_process(state, identity.certificate)
+        settlement, alerts = await describe_process(state, identity.certificate)
         return {
             **status_without_mesh(identity, unix_ms()),
             "settlement": settlement,
@@ -46,7 +46,8 @@ async def serve_status(
         task_status.started()
 
 
-async def _describe_process(state: ServiceState, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
+async def describe_process(state: ServiceState, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
+    """Return the `settlement` field and the warnings of a running service."""
     reason = state.standby_reason
     if (active := state.active) is not None:
         try:

@@ -42,6 +42,7 @@ from mesh.shell.storage.own_logs import AppendResult
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import OWN_FILE, BatchStore
 from mesh.shell.storage.stored_proofs import load_proofs
+from mesh.shell.system.alerts import Alert
 from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import Json
@@ -122,6 +123,8 @@ class Device(Host):
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
         """This device's own connections to settlement services."""
+        self.settlement: Callable[[], Awaitable[tuple[Json, list[Alert]]]] | None = None
+        """Status hook, set by a gateway that runs the ledger: returns the ledger's state and its warnings."""
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None
         """Status hook, set by a register: returns the state of fiscal reporting, or None if the venue has none."""
         self.neighbours = Neighbours(identity.certificate)

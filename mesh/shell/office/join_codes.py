@@ -81,7 +81,10 @@ class JoinOffice:
         pin = welcome_pin(self.welcome)
         results: list[InvitationResult] = []
         records: list[join.JoinSheetLine] = []
+        listed = {record.place.name for record in self.lines()}
         for planned in plan_invitations(self.authority, assignments, now_s=now_s, anew=anew):
+            if (enrolled := planned.joined_as) is not None and enrolled.zone and enrolled.name not in listed:
+                records.append(join.JoinSheetLine(enrolled, None, None))  # It was enrolled without a code or a zone.
             if not planned.needs_code:
                 results.append(planned)
                 continue
@@ -92,6 +95,10 @@ class JoinOffice:
         if records:
             self._write_sheet(records)
         return results
+
+    def list_enrolled(self, assignment: join.DeviceAssignment) -> None:
+        """Add a device that was enrolled without a code to the device list."""
+        self._write_sheet([join.JoinSheetLine(assignment, None, None)])
 
     def withdraw(self, name: str, now_s: float) -> None:
         """Void the unused code for a name, or raise :class:`NoCode`."""

@@ -13,6 +13,7 @@ from mesh.core.cash_rounding import default_increment, parse_increment
 from mesh.core.currencies import known_currency
 from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
+from mesh.core.ledger_address import parse_ledger_address
 from mesh.entries.rules import RULES_REISSUE_CODE
 from mesh.errors import LocalError
 from mesh.shell.office.venue import allow_small_chips, edit_document, upgrade_rules
@@ -37,6 +38,7 @@ class SettingsChange:
     courier_zones: tuple[tuple[str, int], ...] = ()
     fiscal: str | None = None
     guest_page: str | None = None
+    ledger: str | None = None
     reissue_code: bool | None = None
     allow_ntag: bool = False
     newest_rules: bool = False
@@ -72,7 +74,7 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
     """Record a change in the manager's log, or raise `LocalError`."""
     fields: dict[str, Any] = dict(change.seller)
     # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
-    if {change.cap, change.rounding, change.fiscal, change.large_top_up, change.guest_page} != {None}:
+    if {change.cap, change.rounding, change.fiscal, change.large_top_up, change.guest_page, change.ledger} != {None}:
         fields |= _changed_fields(change, await edit_document(venue, ConfigEdit()))
     if change.allow_ntag:
         await allow_small_chips(venue)
@@ -96,6 +98,8 @@ def _changed_fields(change: SettingsChange, config: VenueConfig) -> dict[str, ob
     currency, fields = config.currency, dict[str, object]()
     if change.guest_page is not None:
         fields["guest_page"] = parse_page_address(change.guest_page) if change.guest_page else ""
+    if change.ledger is not None:
+        fields["ledger"] = parse_ledger_address(change.ledger) if change.ledger.strip() else ""
     if change.cap is not None:
         fields["per_tap_cap_minor"] = parse_cap(currency, change.cap)
     if change.rounding is not None:
@@ -106,6 +110,7 @@ def _changed_fields(change: SettingsChange, config: VenueConfig) -> dict[str, ob
         fields["fiscal"] = change.fiscal
     current = {
         "guest_page": config.guest_page or "",
+        "ledger": config.ledger or "",
         "cash_rounding_minor": config.cash_rounding_minor,
         "confirm_top_up_minor": config.confirm_top_up_minor,
         "fiscal": NO_FISCAL if config.fiscal is None else config.fiscal.value,

@@ -9,17 +9,20 @@ from __future__ import annotations
 
 import secrets
 import shutil
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from mesh.core.bundle_key import KEY_BYTES, key_id
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_response
+from mesh.core.join import DeviceAssignment, roles_problem
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
-from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.device import Device, QuotaExhausted, open_device
 from mesh.shell.devices.key_distribution import distribute_missing_keys, publish_wristband_key
 from mesh.shell.identity.enrolment import install_certificate, make_device, validate_response
 from mesh.shell.identity.keys import load_identity
@@ -31,6 +34,7 @@ from mesh.shell.office.authority import (
     open_authority,
 )
 from mesh.shell.office.chip_keys import distribute_chip_keys
+from mesh.shell.office.join_codes import open_office, read_code_records
 from mesh.shell.office.manager import open_manager
 from mesh.shell.office.sign_off import record_retirements
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
@@ -38,6 +42,7 @@ from mesh.shell.system.files import make_new_directory, rename_into_place, requi
 from mesh.views.config.automerge_document import (
     CARD_ID_KEY_BYTES,
     EVENT_BYTES,
+    BadEdit,
     ConfigEdit,
     ConfigFields,
     check_fields,
@@ -45,6 +50,9 @@ from mesh.views.config.automerge_document import (
     make_initial_change,
 )
 from mesh.views.config.document import VenueConfig
+
+_ZONES_PER_EDIT: Final = 200
+"""This many of the longest device and zone names fit in one entry."""
 
 
 class NotIssued(LocalError):
@@ -115,13 +123,22 @@ async def _fill_venue(
     return authority.root
 
 
-async def enrol(venue: Path, request: EnrolmentRequest, roles: frozenset[Role]) -> tuple[DeviceCertificate, bytes]:
+async def enrol(
+    venue: Path, request: EnrolmentRequest, roles: frozenset[Role], zone: str | None = None
+) -> tuple[DeviceCertificate, bytes]:
     """Issue and publish a certificate, and return it with the encoded response for :func:`accept_response`.
 
-    Raises `LocalError` if the name or a key is taken, `roles` is empty, or the authority is a stale backup.
+    Without `zone`, the device has the zone that the device list gives its name, if any. Raises `LocalError` if the
+    name or a key is taken, `roles` or `zone` is invalid, or the authority is a stale backup.
     """
+    if (problem := roles_problem(roles)) is not None:
+        raise LocalError(f"{problem}. No device was enrolled")
+    if zone is not None and zone not in (zones := (await edit_document(venue, ConfigEdit())).zones):
+        raise LocalError(f"there is no zone {zone!r} (zones: {', '.join(zones)}); no device was enrolled")
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     certificate = authority.sign_request(request, roles)
+    if zone is not None:
+        open_office(venue).list_enrolled(DeviceAssignment(certificate.name, roles, zone))
     return certificate, await _build_response(venue, authority, certificate)
 
 
@@ -148,9 +165,25 @@ async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
             if certificate.serial not in known:
                 await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
         await record_retirements(device, authority)
+        await _record_zones(device, authority)
         await distribute_missing_keys(device)
         await distribute_chip_keys(device, authority)
     return export_bootstrap(load_identity(manager))
+
+
+async def _record_zones(manager: Device, authority: Authority) -> None:
+    """Copy the zones of the device list into the venue configuration, where devices and dashboards read them."""
+    if (config := manager.venue.document()) is None:
+        return
+    recorded, listed = dict(config.device_zones), (record.place for record in read_code_records(authority))
+    changes = [
+        (one.name, one.zone or "")
+        for one in listed
+        if one.zone != recorded.get(one.name) and (one.zone is None or one.zone in config.zones)
+    ]
+    with suppress(QuotaExhausted, BadEdit):  # Enrolment and revocation must work even then.
+        for start in range(0, len(changes), _ZONES_PER_EDIT):
+            await append_edit(manager, ConfigEdit(device_zones=tuple(changes[start : start + _ZONES_PER_EDIT])))
 
 
 async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:

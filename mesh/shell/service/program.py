@@ -31,6 +31,7 @@ from typing import Any, Final
 import click
 import trio
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.device.neighbours import RELEASE_MS
 from mesh.errors import LocalError
@@ -59,6 +60,7 @@ from mesh.shell.system.output import Json, Output
 from mesh.shell.system.services import load_service
 from mesh.shell.system.standard_input import input_lines
 from mesh.shell.system.standard_output import queue_standard_output
+from mesh.views.config.document import VenueConfig
 
 RELEASE_YEAR: Final = time.gmtime(RELEASE_MS / 1000).tm_year
 """A clock that shows an earlier year is certainly wrong."""
@@ -72,6 +74,8 @@ UPSTREAM_HELP: Final = (
 )
 ACCESS_POINT: Final = ("192.168.84.1", 80)
 """The courier page's address. It is the same in every zone, so that browsers see a single origin."""
+_FORWARDS_BESIDE: Final = frozenset({"reader", "courier"})
+"""The programs that do a gateway's work too, if the device has that role."""
 
 
 class UnknownZone(LocalError):
@@ -270,20 +274,20 @@ async def _run(
     ready: bool,
     prepare: PrepareHook,
 ) -> None:
-    if zone_bound and not options.network:
-        raise LocalError("a device that moves between zones needs the network, which is switched off; see --network")
+    require_network(network=options.network, zone_bound=zone_bound)
     warning = clock_warning(time.time())
     if warning is not None:
         output.emit("note", warning, text=warning)
     freeze_loaded_objects()  # Otherwise loading would scan every module several times.
     async with open_device(options.directory, zone=options.zone or "", progress=LoadProgress(output)) as device:
         freeze_loaded_objects()
-        if role is not None and role not in device.certificate.roles:
-            raise WrongRole(
-                f"{device.certificate.name} is enrolled as {roles_text(device.certificate)}, not as {role.value}; "
-                f"nothing was started. Use the device that was enrolled for this, or enrol another one"
-            )
-        _choose_zone(device, options.zone, output)
+        if role is not None:
+            require_role(device.certificate, role)
+        zone = choose_zone(options.zone, device.venue.document(), device.certificate)
+        if options.zone is None:
+            device.node.zone = zone
+        else:
+            check_zone(device, zone, output)
         await prepare(device, output)
         if not device.certificate.roles & SELLING:  # A new log would make a closed bar count as open.
             await announce_upgrade(device)
@@ -304,7 +308,7 @@ async def _run(
             monitor_device(monitor, device, has_network=options.network)
             if options.phones is not None:
                 nursery.start_soon(load_service("phones"), program, options.phones)
-            if options.upstreams:
+            if options.upstreams or (options.program in _FORWARDS_BESIDE and Role.GATEWAY in device.certificate.roles):
                 nursery.start_soon(load_service("upstreams"), program, options.upstreams)
             nursery.start_soon(watch_free_space, device)
             if options.heartbeats:
@@ -393,22 +397,42 @@ def clock_warning(unix_s: float) -> str | None:
     )
 
 
-def _choose_zone(device: Device, requested: str | None, output: Output) -> None:
-    """Use the requested zone, or else the venue's only zone."""
-    zones = _zones(device)
+def require_network(*, network: bool, zone_bound: bool) -> None:
+    if zone_bound and not network:
+        raise LocalError("a device that moves between zones needs the network, which is switched off; see --network")
+
+
+def require_role(certificate: DeviceCertificate, role: Role) -> None:
+    if role not in certificate.roles:
+        raise WrongRole(
+            f"{certificate.name} is enrolled as {roles_text(certificate)}, not as {role.value}; "
+            f"nothing was started. Use the device that was enrolled for this, or enrol another one"
+        )
+
+
+def choose_zone(requested: str | None, config: VenueConfig | None, certificate: DeviceCertificate) -> str:
+    """Return the requested zone, else the one in the device list, else the only one. Raises :class:`UnknownZone`."""
     if requested is not None:
-        check_zone(device, requested, output)
-    elif len(zones) == 1:
-        device.node.zone = zones[0]
-    else:
-        choice = f"available zones: {', '.join(zones)}" if zones else "this device has no venue configuration yet"
-        raise UnknownZone(f"no zone is configured for this device. Pass --zone NAME ({choice}); nothing was started")
+        _require_zone_name(requested)
+        return requested
+    if config is not None and (zone := config.zone_of(certificate.name)) is not None:
+        return zone
+    choice = (
+        "this device has no venue configuration yet"
+        if config is None
+        else f"available zones: {', '.join(config.zones)}"
+    )
+    raise UnknownZone(f"no zone is configured for this device. Pass --zone NAME ({choice}); nothing was started")
+
+
+def _require_zone_name(zone: str) -> None:
+    if not 1 <= len(zone) <= ZONE_CHARS_MAX or not zone.isprintable():
+        raise UnknownZone(f"a zone name must have 1 to {ZONE_CHARS_MAX} printable characters; nothing was changed")
 
 
 def check_zone(device: Device, zone: str, output: Output) -> None:
     """Raise :class:`UnknownZone` for an invalid name, and warn about a zone that the venue does not define."""
-    if not 1 <= len(zone) <= ZONE_CHARS_MAX or not zone.isprintable():
-        raise UnknownZone(f"a zone name must have 1 to {ZONE_CHARS_MAX} printable characters; nothing was changed")
+    _require_zone_name(zone)
     zones = _zones(device)
     if zones and zone not in zones:
         text = (

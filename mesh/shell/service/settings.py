@@ -6,6 +6,7 @@
     TAPMESH_ZONE=north                       the environment
     DIR/device.toml:  zone = "north"         the device's file
     /etc/tapmesh/device.toml                 for all devices of a machine; another path with TAPMESH_SETTINGS
+    /etc/tapmesh/board.toml                  written by 'tapmesh board setup'
 
 Every key is the name of the option without its dashes. An unknown key is rejected with a suggestion, so that a typo
 cannot silently leave a reader in the wrong zone.
@@ -92,6 +93,7 @@ SETTING_SPECS: Final = (
     SettingSpec("phones", "phones", SettingType.ADDRESS, "address on which to serve the page for staff phones"),
     SettingSpec("shop", "shop_port", SettingType.TEXT, "port of the settlement service's API for the online shop"),
     SettingSpec("ledger", "ledger", SettingType.TEXT, "PostgreSQL address of the settlement service's ledger"),
+    SettingSpec("ledger_listen", "ledger_listen", SettingType.ADDRESS, "address of a gateway's own ledger"),
     SettingSpec("fiscal_metrics", "fiscal_metrics", SettingType.ADDRESS, "the fiscal agent's address for metrics"),
     SettingSpec("patience", "patience_s", SettingType.TEXT, "response timeout of the fiscal agent, in seconds"),
     SettingSpec("upstream", "upstreams", SettingType.TEXTS, "settlement services and backends to forward to"),
@@ -143,12 +145,17 @@ def machine_file() -> Path:
     return Path(os.environ.get(MACHINE_FILE_VARIABLE) or MACHINE_FILE)
 
 
+def board_file() -> Path:
+    """The settings that `tapmesh board setup` writes. Both other files override them."""
+    return machine_file().with_name("board.toml")
+
+
 def read_settings(directory: Path) -> DeviceSettings:
-    """Merge the machine's and the device's files, both optional. Raises :class:`BadSettings`."""
+    """Merge the board's, the machine's and the device's files, all optional. Raises :class:`BadSettings`."""
     values: dict[str, SettingValue] = {}
     sources: dict[str, Path] = {}
-    for path in (machine_file(), directory / SETTINGS_FILE):
-        found = _read(path)
+    for path in (board_file(), machine_file(), directory / SETTINGS_FILE):
+        found = read_settings_file(path)
         values.update(found)
         sources.update(dict.fromkeys(found, path))
     return DeviceSettings(values, sources)
@@ -162,7 +169,8 @@ def write_initial_settings(directory: Path, zone: str) -> None:
         write_new_file(directory / SETTINGS_FILE, text.encode("utf-8"))
 
 
-def _read(path: Path) -> dict[str, SettingValue]:
+def read_settings_file(path: Path) -> dict[str, SettingValue]:
+    """Return the settings in one file, or none if it does not exist. Raises :class:`BadSettings`."""
     if not path.exists():
         return {}
     try:

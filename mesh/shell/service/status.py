@@ -67,6 +67,7 @@ class StatusReporter:
         node = device.node.status(trio.current_time())
         await device.replica.flushed()  # Other commands read the file, and must find what this status counts.
         own = await self._own(node.own_logs)
+        ledger, ledger_alerts = (None, []) if device.settlement is None else await device.settlement()
         await device.precedence.yield_to_tap()
         open_bars = _open_bars(device.views, device.certificate.serial, node.peers, device.surroundings.unix_ms())
         now_s, fiscal = trio.current_time(), device.fiscal()
@@ -91,10 +92,11 @@ class StatusReporter:
             "carried": _courier_loads(device.views),
             "upstreams": await self._upstreams(),
             "own": own,
-            "warnings": alerts_json(alerts),
+            "warnings": alerts_json([*alerts, *ledger_alerts]),
             "faults": [fault._asdict() for fault in device.faults.current()],
             "has_had_contact": device.neighbours.has_had_contact,
             **({} if fiscal is None else {"fiscal": fiscal}),
+            **({} if ledger is None else {"settlement": ledger}),
             **night_fields(device.night),
         }
 

@@ -48,8 +48,8 @@ def _lines(status: StatusDocument) -> Iterator[str]:
         yield describe_night(status).capitalize()
     if "settlement" in status:
         yield from _settlement(status["settlement"], running=status["running"])
-    # A stopped device with further roles may also hold sales of its own.
-    if "settlement" not in status or (not status["running"] and len(status["roles"]) > 1):
+    # A gateway with its own ledger has a zone. A stopped device with further roles may also hold sales of its own.
+    if "settlement" not in status or status["zone"] or (not status["running"] and len(status["roles"]) > 1):
         yield from _mesh(status)
     yield from _warnings(status.get("warnings", ()))
 

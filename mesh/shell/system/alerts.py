@@ -41,6 +41,9 @@ class Alerts:
         """Register a source. It is called in the event loop, so it must not block."""
         self._sources.append(source)
 
+    def remove_source(self, source: AlertSource) -> None:
+        self._sources.remove(source)
+
     def current(self) -> list[Alert]:
         """Return the warnings that apply now, at most `ALERTS_PER_SOURCE_MAX` from each source."""
         return [alert for source in self._sources for alert in islice(source(), ALERTS_PER_SOURCE_MAX)]

@@ -2,7 +2,8 @@
 
 The document has scalar fields (`_FIELDS`) and a map `zones`. Its keys are normalised names (:mod:`mesh.core.zone`),
 which is all that older releases read. Each value is the zone's display name, or true if that equals the key.
-A zone's courier interval is a further scalar, whose key is `_COURIER_PREFIX` and the normalised name.
+A zone's courier interval is a further scalar, whose key is `_COURIER_PREFIX` and the normalised name. So is a device's
+zone, under `_DEVICE_ZONE_PREFIX` and the device's name.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from mesh.core.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
 from mesh.core.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, is_currency_code
 from mesh.core.device_name import plain_name
+from mesh.core.ledger_address import is_ledger_address
 from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
 from mesh.core.zone import plain_zone
 from mesh.entries.automerge_change import parse_change
@@ -48,6 +50,7 @@ ACTOR_BYTES: Final = 16
 NO_FISCAL: Final = "none"
 """The value of `fiscal` after fiscal reporting has been switched off."""
 _COURIER_PREFIX: Final = "courier_minutes:"
+_DEVICE_ZONE_PREFIX: Final = "device_zone:"
 _T = TypeVar("_T")
 
 
@@ -100,6 +103,8 @@ class ConfigFields:
     keyed_in_bulk: int | None = None
     key_generation_sent: int | None = None
     key_generation: int | None = None
+    ledger: str | None = None
+    device_zones: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +141,10 @@ class ConfigEdit:
     keyed_in_bulk: int | None = None
     key_generation_sent: int | None = None
     key_generation: int | None = None
+    ledger: str | None = None
+    """The settlement service's address; empty to remove it."""
+    device_zones: tuple[tuple[str, str], ...] = ()
+    """Device names with their new zones; an empty zone removes one."""
 
 
 class _Field(NamedTuple):
@@ -185,6 +194,8 @@ _FIELDS: Final[dict[str, _Field]] = {
     "chip_key_ids": _bytes_field(len(KEY_NUMBERS) * KEY_ID_BYTES),
     **dict.fromkeys(("keyed_wristbands", "keyed_only", "keyed_in_bulk"), _int_field(0, 1)),
     **dict.fromkeys(("key_generation_sent", "key_generation"), _int_field(FIRST_GENERATION, LAST_GENERATION)),
+    # An invalid address is ignored, because the configuration must be valid wherever older releases accept it.
+    "ledger": _Field(ScalarType.Str, lambda value: True),
 }
 """The scalar fields, in the order in which a change writes them.
 
@@ -221,7 +232,17 @@ def read_fields(document: Document) -> ConfigFields:
         raise BadConfig("the venue configuration's zones are missing or invalid: a manager must set at least one")
     values["fiscal"] = next((country for country in FiscalCountry if country.value == values.get("fiscal")), None)
     limits = ConfiguredLimits(**{key: values.pop(key) for key in BOUNDS if key in values})
+    values["ledger"] = values["ledger"] if is_ledger_address(values.get("ledger")) else None
+    values["device_zones"] = _guarded(lambda: _read_device_zones(document, zones))
     return ConfigFields(zones=zones, limits=limits, courier_zones=_read_courier_zones(document, zones), **values)
+
+
+def _read_device_zones(document: Document, zones: Sequence[str]) -> tuple[tuple[str, str], ...]:
+    """A value that names no current zone is ignored."""
+    spelling = {plain_zone(zone): zone for zone in zones}
+    keys = sorted(key for key in document.keys(ROOT) if key.startswith(_DEVICE_ZONE_PREFIX))
+    values = ((key.removeprefix(_DEVICE_ZONE_PREFIX), _read_scalar(document, key)) for key in keys)
+    return tuple((name, spelling[zone]) for name, zone in values if isinstance(zone, str) and zone in spelling)
 
 
 def _read_courier_zones(document: Document, zones: Sequence[str]) -> tuple[tuple[str, int], ...]:
@@ -347,6 +368,8 @@ def _apply(transaction: Transaction, edit: ConfigEdit) -> None:
             transaction.put(ROOT, key, field.scalar_type, value)
     for zone, minutes in edit.courier_zones:
         transaction.put(ROOT, _COURIER_PREFIX + plain_zone(zone), ScalarType.Int, minutes)
+    for name, zone in edit.device_zones:
+        transaction.put(ROOT, _DEVICE_ZONE_PREFIX + name, ScalarType.Str, zone and plain_zone(zone))
     item = transaction.get(ROOT, "zones")
     if not edit.zones_added and not edit.zones_removed:
         return

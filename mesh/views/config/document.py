@@ -81,6 +81,14 @@ class VenueConfig:
     key_generation_sent: int | None = None
     key_generation: int | None = None
     """See :class:`~mesh.views.membership.chip_keys.KeySettings` for these six. Earlier releases ignore them."""
+    ledger: str | None = None
+    """The settlement service's address for gateways, as ``https://HOST:PORT``. Earlier releases ignore it."""
+    device_zones: tuple[tuple[str, str], ...] = ()
+    """The names in the device list, each with its zone. Earlier releases ignore them."""
+
+    def zone_of(self, name: str) -> str | None:
+        """Return the zone of a device that has no `zone` setting: from the device list, or else the only one."""
+        return dict(self.device_zones).get(name, self.zones[0] if len(self.zones) == 1 else None)
 
     @property
     def has_access_codes(self) -> bool:

@@ -126,6 +126,9 @@ def _describe(  # noqa: PLR0911  (one for each code)
         case FaultCode.NFC_READER_LOST:
             text = f"The NFC reader of {name} is disconnected, so it cannot take wristbands. Other payments still work."
             return text, f"Check its cable. {status}"
+        case FaultCode.NO_LEDGER:
+            text = f"{name} has found no ledger, so it cannot upload sales. They stay queued."
+            return text, "Start the settlement service on its network, or enter the ledger's address in the office."
         case _:
             return f"{name} reports a fault that this version of tapmesh does not know: {fault.code}.", status
 

@@ -19,6 +19,7 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.liveness import DeviceLiveness, Liveness
 from mesh.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
+from mesh.views.night.undelivered import listed_zones
 
 LiveStatus: TypeAlias = Mapping[str, Any]
 """The status document of a running program (docs/spec/status.md)."""
@@ -59,7 +60,7 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     contacts = () if live is None else live.get("settlement", {}).get("contacts", ())
     liveness = Liveness(views, own, now_ms, linked, stamps, [(int(one["serial"]), one["unix_ms"]) for one in contacts])
     visits = sorted(_phone_visits(views, liveness))
-    zones, last_visits = _zones(liveness, live), {visit.serial: visit for visit in visits}
+    zones, last_visits = listed_zones(views) | _zones(liveness, live), {visit.serial: visit for visit in visits}
     evidence = {device.serial: liveness.of(device.serial) for device in (holdings.certificate, *views.devices.all())}
     devices = {serial: _presence(one, zones.get(serial), last_visits.get(serial)) for serial, one in evidence.items()}
     devices |= _await_couriers(holdings, devices, evidence, now_ms)

@@ -29,10 +29,18 @@ class UndeliveredUpdate:
     """The zones in which no open bar is known to have it."""
 
 
+def listed_zones(views: DeviceViews) -> dict[int, str]:
+    """Return the zones that the device list gives bars and gateways, by serial. A device's own setting may differ."""
+    config = views.venue.document()
+    listed = {} if config is None else dict(config.device_zones)
+    stationary = (device for device in views.devices.all() if device.roles & {*SELLING, Role.GATEWAY})
+    return {device.serial: listed[device.name] for device in stationary if device.name in listed}
+
+
 def locate_devices(views: DeviceViews, observed: Mapping[int, str]) -> dict[int, str]:
     """Return the zones of bars and gateways by serial, as configured. `observed` overrides their heartbeats."""
     config, logs = views.venue.document(), sorted(views.heartbeats.logs(), key=lambda log: (log.time_ms, log.log_id))
-    zones = {log.device.serial: log.newest.zone for log in logs} | dict(observed)
+    zones = listed_zones(views) | {log.device.serial: log.newest.zone for log in logs} | dict(observed)
     spelling = {plain_zone(zone): zone for zone in (*zones.values(), *(() if config is None else config.zones))}
     stationary = (device.serial for device in views.devices.all() if device.roles & {*SELLING, Role.GATEWAY})
     return {serial: spelling[plain_zone(zones[serial])] for serial in stationary if zones.get(serial)}

@@ -119,6 +119,16 @@ def test_limits_show_the_exposure_of_the_command_and_keep_a_newer_change(browser
         assert all(f"EUR {amount_minor / 100:.2f}" in shown.text for shown in (preview, saved))
 
 
+def test_ledger_address_is_checked_saved_and_removed(browser, venue):
+    assert (
+        "https://HOST:PORT, such as" in browser.submit(browser.get("/settings"), "/settings/ledger", ledger="a b").text
+    )
+    browser.submit(browser.get("/settings"), "/settings/ledger", ledger="ledger.example")
+    assert "Ledger: https://ledger.example:7443" in tapmesh(venue, "venue", "show")
+    browser.submit(browser.get("/settings"), "/settings/ledger", ledger="")
+    assert "Ledger:" not in tapmesh(venue, "venue", "show")
+
+
 def test_other_settings_reach_the_configuration(browser, venue):
     page = browser.get("/settings")
     browser.submit(page, "/settings/venue", guest_page="https://guests.example.org", rounding="0.05")

@@ -1,0 +1,77 @@
+"""Runs the settlement service inside a gateway that has both roles, with the same key, lock and status socket.
+
+The gateway uploads to it over TLS like any other, so the ledger's rules and its acknowledgements are the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from ipaddress import ip_address
+
+import trio
+
+from gateway.forwarding.plan import LOOPBACK, GatewayPlan
+from gateway.settlement.api.app import ServiceEvents, ServiceOptions, serve_ledger
+from gateway.settlement.api.metrics import SettlementMetrics
+from gateway.settlement.api.server import AddressTaken, listen
+from gateway.settlement.api.shop import shop_listener
+from gateway.settlement.api.status import describe_process
+from gateway.settlement.opening import locate_ledger
+from gateway.upstreams.settlement import SettlementAddress
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.program import Program
+
+
+@asynccontextmanager
+async def run_own_ledger(
+    program: Program, plan: GatewayPlan, shop_port: int | None, *, new_epoch: bool
+) -> AsyncIterator[SettlementAddress]:
+    """Serve the ledger for the duration of the block, which begins once it is open or on standby. Yield its address."""
+    identity, opened = program.device.identity, trio.Event()
+    store = locate_ledger(identity.directory, identity.root)
+    listeners = await _listen(program, plan)
+    host, port = listeners[0].socket.getsockname()[:2]
+    url = f"https://{Endpoint(host, port)}"
+
+    def on_active(port: int) -> None:
+        program.emit("ledger", f"running the ledger on {url}", address=url, port=port)
+        opened.set()
+
+    def on_standby(port: int, reason: str) -> None:
+        program.emit("standby", f"the ledger on {url} is on standby: {reason}", address=url, port=port, reason=reason)
+        opened.set()
+
+    events = ServiceEvents(partial(_note, program), on_active=on_active, on_standby=on_standby)
+    program.device.settlement = partial(describe_process, events.state, identity.certificate)
+    metrics = SettlementMetrics(program.monitor, events.state, identity.certificate, store.kind, in_gateway=True)
+    options = ServiceOptions(
+        new_epoch=new_epoch,
+        shop=shop_listener(shop_port, identity.directory, program.output),
+        mdns=program.options.mdns and program.options.network,
+        interface=program.options.interface,
+    )
+    store.add_collectors(program.monitor)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(serve_ledger, identity, store, listeners, events, metrics, options)
+        await opened.wait()
+        bound = ip_address(host)
+        yield SettlementAddress((LOOPBACK if bound.version == 4 else "::1") if bound.is_unspecified else host, port)
+        nursery.cancel_scope.cancel()
+
+
+async def _listen(program: Program, plan: GatewayPlan) -> list[trio.SocketListener]:
+    assert plan.ledger is not None, "the gateway runs a ledger"
+    try:
+        return await listen(plan.ledger.host, plan.ledger.port, "--ledger-listen")
+    except AddressTaken:
+        if not plan.has_default_port:
+            raise
+    listeners = await listen(plan.ledger.host, 0, "--ledger-listen")
+    _note(program, f"port {plan.ledger.port} is in use, so the ledger takes a free one; --ledger-listen sets it")
+    return listeners
+
+
+def _note(program: Program, text: str) -> None:
+    program.emit("note", text, text=text)

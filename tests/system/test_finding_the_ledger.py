@@ -1,0 +1,161 @@
+"""Gateways without an `upstream` setting: with their own ledger, with an address from the office, and with mDNS."""
+
+import shutil
+import socket
+from contextlib import ExitStack, closing
+from functools import partial
+
+import pytest
+import trio
+
+from gateway.payouts.connections import find_ledger
+from gateway.upstreams.announcements import ledger_service_info
+from mesh.payouts.runs import PayoutRefused
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.mdns import open_mdns, own_addresses, register
+from mesh.shell.service.night import live_status
+from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH, VENUE
+from tests.support.processes.deployment import (
+    HOST,
+    LOCAL_OPTIONS,
+    Reader,
+    create_office,
+    enrol,
+    ledger_report,
+    peer_option,
+    port_of,
+    start_settlement,
+    stop,
+)
+from tests.support.processes.event import wait_until
+from tests.support.processes.programs import Program, run, run_ok
+from tests.support.releases import RELEASES, unpack
+
+pytestmark = pytest.mark.full
+MDNS = ("--mdns", "--interface", HOST)
+OWN_LEDGER = ("--ledger-listen", f"{HOST}:0")
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as programs:
+        yield programs
+
+
+def start_gateway(stack, directory, *options):
+    return stack.enter_context(Program(GATEWAY, "run", "--dir", directory, *LOCAL_OPTIONS, *options))
+
+
+def settle(bar, order):
+    """Tap, and wait until the bar itself has the acknowledgement."""
+    assert bar.tap(order)["event"] == "green"
+
+    def is_acknowledged():
+        logs = [log for log in live_status(bar.directory)["own"]["logs"] if log["lane"] == "MONEY"]
+        return logs and all(log["receipt_seq"] == log["head_seq"] for log in logs)
+
+    wait_until(is_acknowledged)
+
+
+def sales_minor(directory):
+    return -ledger_report(directory)["accounts"]["venue_sales"]
+
+
+def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    both, bar = enrol(office, "Gate", "gateway", "settlement"), Reader(enrol(office, "Bar", "reader", "till"), stack)
+    gateway = start_gateway(stack, both, *OWN_LEDGER)
+    restart = (*OWN_LEDGER, "--listen", f"{HOST}:{port_of(gateway)}")
+    bar.start(peer_option(gateway))
+    settle(bar, "topup 20")
+    run_ok(SETTLEMENT, "backup", tmp_path / "backup.db", "--dir", both)
+    settle(bar, "sale 6.50")
+    status = run_ok(TAPMESH, "status", "--dir", both)
+    assert "Settlement service: running" in status and "Upstream: " in status and "WARNING" not in status
+
+    gateway.kill()
+    for file in both.glob("settlement.db*"):
+        file.unlink()
+    shutil.copy(tmp_path / "backup.db", both / "settlement.db")
+    gateway = start_gateway(stack, both, *restart)
+    settle(bar, "sale 3")
+    assert sales_minor(both) == 950
+
+    bar.request("close", "closed")
+    run_ok(TAPMESH, "night", "--dir", both, "--wait", "60")
+    run_ok(TAPMESH, "night", "close", "--dir", both, "--out", tmp_path / "night-1.zip")
+    assert "is valid" in run_ok(TAPMESH, "night", "verify", tmp_path / "night-1.zip", "--root", both / "root.pem")
+    stop(gateway)
+    assert "the ledger matches its entries" in run_ok(SETTLEMENT, "verify", "--dir", both)
+
+
+def test_gateway_finds_a_late_ledger_among_false_announcements_and_follows_it(tmp_path, stack):
+    office, other_office = create_office(tmp_path / "event"), create_office(tmp_path / "other")
+    ledger, gate = enrol(office, "Ledger", "settlement"), enrol(office, "Gate", "gateway")
+    bar = Reader(enrol(office, "Bar", "reader", "till"), stack)
+    foreign = stack.enter_context(start_settlement(enrol(other_office, "Foreign", "settlement"), *MDNS))
+    gateway = start_gateway(stack, gate, *MDNS)
+    bar.start(peer_option(gateway))
+    silent = stack.enter_context(socket.create_server((HOST, 0)))
+    zeroconf = stack.enter_context(closing(open_mdns(own_addresses([HOST]))))
+    venue = load_identity(gate).root.venue_id.hex()[:16]
+    for port in (silent.getsockname()[1], port_of(foreign), port_of(bar.program)):
+        register(zeroconf, ledger_service_info(f"{venue}-{port}", [socket.inet_aton(HOST)], port))
+    assert "no ledger was found" in gateway.until("warning")["text"]
+    assert "no ledger was found" in run_ok(TAPMESH, "status", "--dir", gate)
+    assert "Gate has found no ledger" in run(TAPMESH, "night", "--dir", gate, "--json").stdout
+
+    for order in ("topup 20", "sale 4"):
+        with start_settlement(ledger, *MDNS) as service:
+            assert gateway.until("ledger")["address"] == service.until("ready")["address"]
+            settle(bar, order)
+    assert sales_minor(ledger) == 400
+    status = live_status(gate)
+    assert len(status["upstreams"]) == 1 and not status["warnings"] and not status["faults"]
+    assert not [line for line in gateway.seen if line["event"] == "ledger"][2:]
+
+
+def test_gateway_feeds_every_ledger_until_one_is_revoked_and_the_office_finds_the_other(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    ledgers = [enrol(office, name, "settlement") for name in ("Old", "New")]
+    bar = Reader(enrol(office, "Bar", "reader", "till", "gateway"), stack)
+    old, new = (stack.enter_context(start_settlement(ledger, *MDNS)) for ledger in ledgers)
+    addresses = [service.first("ready")["address"] for service in (old, new)]
+    bar.start(*MDNS)
+    wait_until(lambda: len(live_status(bar.directory)["upstreams"]) == 2)
+    settle(bar, "topup 20")
+    wait_until(lambda: all(ledger_report(ledger)["accounts"]["top_up_cash"] == 2000 for ledger in ledgers))
+    with pytest.raises(PayoutRefused, match="several ledgers"):
+        trio.run(partial(find_ledger, office, HOST, mdns=True))
+
+    run_ok(VENUE, "revoke", "Old", "--venue", office)
+    run_ok(VENUE, "publish", "--venue", office, "--no-mdns", "--interface", HOST, peer_option(bar.program))
+    settle(bar, "sale 4")
+    wait_until(lambda: [one["upstream"] for one in live_status(bar.directory)["upstreams"]] == addresses[1:])
+    assert sales_minor(ledgers[1]) == 400
+    assert str(trio.run(partial(find_ledger, office, HOST, mdns=True))) == addresses[1]
+
+
+def test_running_gateway_follows_the_address_in_the_venue_configuration(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    ledger, gate = enrol(office, "Ledger", "settlement"), enrol(office, "Bar", "reader", "till", "gateway")
+    bar = Reader(gate, stack)
+    bar.start()
+    assert "no ledger was found" in bar.program.first("warning")["text"]
+    for order in ("topup 20", "sale 4"):
+        with start_settlement(ledger) as service:
+            run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:{port_of(service)}")
+            run_ok(VENUE, "publish", "--venue", office, "--no-mdns", "--interface", HOST, peer_option(bar.program))
+            settle(bar, order)
+    assert sales_minor(ledger) == 400
+
+
+def test_released_reader_accepts_the_new_fields_and_a_combined_devices_acknowledgements(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    run_ok(VENUE, "edit", "--venue", office, "--ledger", "ledger.example")
+    both, directory = enrol(office, "Gate", "gateway", "settlement"), tmp_path / "bar"
+    roles = ("--role=reader", "--role=till")
+    run_ok(VENUE, "enrol", "Käsebar", *roles, "--zone=north", "--venue", office, "--device", directory)
+    bar = Reader(directory, stack, unpack(RELEASES[-1], tmp_path / "release"))
+    bar.start(peer_option(start_gateway(stack, both, *OWN_LEDGER)))
+    settle(bar, "topup 20")

@@ -1,0 +1,98 @@
+"""Where a gateway takes its ledger from, and when a ledger is announced."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from gateway.forwarding.plan import LedgerSource, plan_gateway, plan_upstreams
+from gateway.upstreams import announcements
+from gateway.upstreams.settlement import parse_upstream
+from mesh.core.kinds import Role
+from mesh.core.ledger_address import BadLedgerAddress, parse_ledger_address
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.program import ProgramOptions
+
+SERVICE, WEBHOOK = "https://192.0.2.20:7443", "json+https://shop.example/taps"
+BOTH = {Role.GATEWAY, Role.SETTLEMENT}
+
+
+@pytest.mark.parametrize(
+    ("urls", "roles", "configured", "mdns", "source"),
+    [
+        ([SERVICE, WEBHOOK], BOTH, SERVICE, True, LedgerSource.SETTINGS),
+        ([WEBHOOK], {Role.READER}, SERVICE, True, LedgerSource.SETTINGS),
+        ([WEBHOOK], BOTH, SERVICE, True, LedgerSource.OWN),
+        ([WEBHOOK], {Role.GATEWAY}, SERVICE, True, LedgerSource.CONFIGURATION),
+        ([], {Role.GATEWAY}, None, True, LedgerSource.MDNS),
+        ([], {Role.GATEWAY}, None, False, LedgerSource.NONE),
+    ],
+)
+def test_precedence(urls, roles, configured, mdns, source):
+    plan = plan_upstreams(urls, roles, SimpleNamespace(ledger=configured), mdns=mdns)
+    assert (plan.source, list(map(str, plan.addresses))) == (source, urls)
+
+
+@pytest.mark.parametrize(
+    ("listen", "interface", "network", "host"),
+    [
+        (None, None, True, "0.0.0.0"),
+        (None, "192.0.2.7", True, "192.0.2.7"),
+        (Endpoint("127.0.0.1", 7400), None, True, "127.0.0.1"),
+        (None, None, False, "127.0.0.1"),
+    ],
+)
+def test_own_ledger_listens_no_more_widely_than_its_gateway(listen, interface, network, host):
+    options = ProgramOptions(Path(), None, listen, (), True, interface, False, False, network=network)
+    assert plan_gateway(options, BOTH, None).ledger == Endpoint(host, 7443)
+    assert plan_gateway(options, {Role.GATEWAY}, None).ledger is None
+
+
+@pytest.mark.parametrize(
+    ("host", "interface", "used"),
+    [
+        ("127.0.0.1", None, []),
+        ("127.0.0.1", "192.0.2.7", []),
+        ("192.0.2.7", "127.0.0.1", []),
+        ("::", None, []),
+        ("127.0.0.1", "127.0.0.1", ["127.0.0.1"]),
+        ("192.0.2.7", None, ["192.0.2.7"]),
+        ("0.0.0.0", None, [None]),
+    ],
+)
+async def test_ledger_is_announced_only_where_it_listens(monkeypatch, host, interface, used):
+    opened = []
+
+    async def record(interface, work):
+        opened.append(interface)
+
+    monkeypatch.setattr(announcements, "_run_mdns", record)
+    await announcements.announce_ledger(bytes(16), host, 7443, interface)
+    assert opened == used
+
+
+@pytest.mark.parametrize("text", ["ledger", "HTTPS://Ledger.Example:443/", "192.0.2.20:1", "[2001:db8::7]"])
+def test_gateway_can_use_every_accepted_address(text):
+    address = parse_ledger_address(text)
+    assert str(parse_upstream(address)) == address
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "http://a:1",
+        "a:0",
+        "a:65536",
+        "a/path",
+        "0.0.0.0",
+        "192.0.2",
+        "[1:2]",
+        "a b",
+        "a..b",
+        "postgresql://u:secret@a/b",
+    ],
+)
+def test_other_addresses_are_refused_without_being_quoted(text):
+    with pytest.raises(BadLedgerAddress, match="https://HOST:PORT") as refusal:
+        parse_ledger_address(text)
+    assert "secret" not in str(refusal.value)

@@ -1,0 +1,81 @@
+"""Zones reach devices and reports from the device list, however a device is enrolled."""
+
+import pytest
+import trio
+from click.testing import CliRunner
+
+from mesh.commands.device import REQUEST_FILE, device
+from mesh.commands.venue import venue
+from mesh.core.join import DeviceAssignment
+from mesh.core.kinds import Role
+from mesh.limits import NAME_BYTES_MAX, ZONE_CHARS_MAX
+from mesh.shell.office.join_codes import open_office
+from mesh.shell.office.venue import build_bootstrap, edit_document
+from mesh.shell.service.night import open_holdings, read_night
+from mesh.shell.service.program import UnknownZone, choose_zone
+from mesh.views.config.automerge_document import ConfigEdit
+
+
+def run(command, *words, exit_code=0):
+    result = CliRunner().invoke(command, words)
+    assert result.exit_code == exit_code, result.output
+    return " ".join(result.output.split())
+
+
+def enrol(name, *options, **expected):
+    return run(venue, "enrol", name, "--role=reader", "--venue=event", *options, **expected)
+
+
+@pytest.fixture
+def event(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    run(venue, "init", "event", "--name=Riverside", "--zone=north", "--zone=Süd", "--per-tap-cap=50")
+    return tmp_path / "event"
+
+
+def list_devices(event, rows, **expected):
+    event.with_name("list.csv").write_text(f"name,roles,zone\n{rows}\n", encoding="utf-8")
+    return run(venue, "enrol", "--from=list.csv", "--venue=event", **expected)
+
+
+def starting_zone(directory, setting=None):
+    with open_holdings(directory) as holdings:
+        return choose_zone(setting, holdings.views.venue.document(), holdings.certificate)
+
+
+def test_devices_and_reports_know_the_zone_before_any_connection(event, tmp_path):
+    list_devices(event, "Käsebar,reader,Süd")
+    run(device, "request", "--name=Käsebar", "--dir=by-file")
+    enrol("Käsebar", f"--request=by-file/{REQUEST_FILE}", "--out=response")
+    run(device, "accept", "response", "--dir=by-file")
+    enrol("Local", "--device=local", "--zone=north")
+    enrol("Late", "--device=late")
+    assert [starting_zone(tmp_path / name) for name in ("by-file", "local")] == ["Süd", "north"]
+    assert starting_zone(tmp_path / "by-file", setting="north") == "north"
+    with pytest.raises(UnknownZone):
+        starting_zone(tmp_path / "late")
+
+    list_devices(event, "Käsebar,reader,north\nLate,reader,Süd")  # An enrolled device is not moved.
+    trio.run(build_bootstrap, event)
+    zones = {bar.name: bar.presence.zone for bar in read_night(event / "manager").devices}
+    assert zones == {"Käsebar": "Süd", "Local": "north", "Late": "Süd"}
+    config = trio.run(edit_document, event, ConfigEdit(zones_removed=("Süd",), ledger="not an address"))
+    assert (config.device_zones, config.ledger) == ((("Local", "north"),), None)
+
+
+def test_longest_names_fit_and_are_recorded_once(event):
+    zone = "z" * ZONE_CHARS_MAX
+    trio.run(edit_document, event, ConfigEdit(zones_added=(zone,)))
+    rows = [
+        DeviceAssignment(str(number).zfill(NAME_BYTES_MAX), frozenset({Role.READER}), zone) for number in range(201)
+    ]
+    open_office(event).invite(rows, until_s=None, now_s=0, anew=False)
+    assert trio.run(build_bootstrap, event) == trio.run(build_bootstrap, event)
+    assert len(trio.run(edit_document, event, ConfigEdit()).device_zones) == len(rows)
+
+
+def test_unknown_zone_and_a_selling_ledger_are_refused(event):
+    assert "there is no zone 'west'" in enrol("Bar", "--device=bar", "--zone=west", exit_code=2)
+    assert "cannot be combined" in enrol("Bar", "--device=bar", "--role=settlement", exit_code=2)
+    assert "line 2: the role settlement" in list_devices(event, "All,reader till gateway settlement,north", exit_code=2)
+    assert "Enrolled" in enrol("Bar", "--device=bar")
