@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment demo test test-full check check-js bench pictures soak mutants requirements lock clean
+.PHONY: help environment demo test test-full check check-js bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -57,10 +57,14 @@ mutants: environment ## Check that tests and the simulator detect each fault in 
 requirements: environment ## List the tests that prove each line of docs/requirements.md, and fail if one has none
 	@$(BIN)/python -m tools.requirements
 
+package: environment ## Build the offline installation archives in dist/; ARGS='--arch aarch64' builds only one
+	@$(BIN)/python -m tools.package $(ARGS)
+
 lock: ## Choose the newest allowed versions again and write the locks (needs a package index)
 	@python=$$(tools/find-python) && "$$python" -m venv .venv-lock
 	@.venv-lock/bin/python -m pip --disable-pip-version-check --quiet install --require-hashes -r requirements-uv.lock
 	$(COMPILE) --group uv --output-file requirements-uv.lock
+	$(COMPILE) --group pip --output-file requirements-pip.lock
 	$(COMPILE) --group build --output-file requirements-build.lock
 	$(COMPILE) pyproject.toml --extra pkcs11 --extra postgres --group dev --output-file requirements.lock
 
