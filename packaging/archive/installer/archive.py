@@ -59,7 +59,7 @@ class Archive:
     def install_into(self, environment: Path) -> None:
         """Create a virtual environment with bytecode, check it, and flush it to disk."""
         venv.create(environment, symlinks=True)  # Without ensurepip, which Debian packages separately.
-        pip = [environment / "bin/python", "-I", self._pip / "pip", "--isolated", "--disable-pip-version-check"]
+        pip = [f"{environment}/bin/python", "-I", f"{self._pip}/pip", "--isolated", "--disable-pip-version-check"]
         options = ["--quiet", "--no-index", "--no-deps", "--no-cache-dir", "--compile", "--root-user-action=ignore"]
         # A reader may be selling on this machine.
         run("install the libraries", "nice", *pip, "install", *options, *self._wheels)

@@ -115,7 +115,8 @@ def restart_and_watch(systemd: Systemd, services: Sequence[Service]) -> list[Ser
     remaining_s: dict[Service, float] = {
         service: STABLE_S if service.serves_status else STABLE_WITHOUT_STATUS_S for service in services
     }
-    failed = []
+    failed: list[Service] = []
+    waiting = list(services)
     for poll in range(1, int(START_TIMEOUT_S / _POLL_S)):
         systemd.wait(_POLL_S)
         states = {service.name: service for service in systemd.services()}

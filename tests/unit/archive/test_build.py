@@ -37,7 +37,9 @@ def test_selection_has_the_runtime_dependencies_and_extras_but_no_development_to
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("arch", "python"), [("x86_64", "3.13"), pytest.param("aarch64", "3.11", marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    ("arch", "python"), [("x86_64", "3.13"), pytest.param("aarch64", "3.11", marks=pytest.mark.soak)]
+)
 def test_archive_is_complete_and_locked(tmp_path, arch, python):
     command = [sys.executable, "-m", "tools.package", f"--arch={arch}", f"--python={python}", f"--output={tmp_path}"]
     with tarfile.open(subprocess.check_output(command, cwd=TREE, text=True).strip()) as archive:

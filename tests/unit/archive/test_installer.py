@@ -11,13 +11,13 @@ from dataclasses import replace
 
 import pytest
 import trio
-
 from installer import system
 from installer.archive import PYTHON, Archive
 from installer.main import Installation
 from installer.services import Service, reports_ready
 from installer.system import Failed, Refused
 from installer.versions import Versions
+
 from gateway.settlement.api.state import ServiceState
 from mesh.shell.service.status_socket import SOCKET_FILE, serve_status
 
