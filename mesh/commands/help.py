@@ -39,6 +39,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "fiscal": "Declare sales to the French fiscal API.",
     },
     "Any device": {
+        "board": "Enrol and start this machine; retire it after the event.",
         "join": "Enrol this device with a join code.",
         "device": "Enrol by file, show settings, recover a damaged store.",
         "doctor": "Check that this device is ready, and explain what is not.",
@@ -57,6 +58,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
 
 EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "bench": ("tapmesh bench sync --entries 20000 --logs 10",),
+    "board": ("sudo tapmesh board setup 6APD5-JFDCC-90NR6-D7GJ1-358BN --kiosk", "sudo tapmesh board retire"),
     "cases": (
         "tapmesh cases find --till Entrance --amount 50 --at 21:14 --venue ./event",
         "tapmesh cases list --dir ./gateway",

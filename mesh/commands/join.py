@@ -25,7 +25,8 @@ from mesh.commands.table import format_table
 from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
 from mesh.core.join_code import parse_code
-from mesh.core.kinds import SELLING, Role
+from mesh.core.kinds import Role
+from mesh.core.programs import program_for
 from mesh.core.text import format_count
 from mesh.limits import JOIN_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
@@ -45,8 +46,6 @@ from mesh.spreadsheets.devices import read_device_list
 DEVICE_DIRECTORY: Final = Path("/var/lib/tapmesh/device")
 _HOUR_S: Final = 3600
 _DEVICE_HEADINGS: Final = ("Device", "Roles", "Zone")
-_PROGRAMS: Final = ((SELLING, "reader"), ({Role.COURIER}, "courier"), ({Role.GATEWAY}, "gateway"))
-"""A device joins the mesh with the first program that one of its roles allows. Each of them can forward."""
 
 
 @click.command()
@@ -70,6 +69,8 @@ def join(
     First start 'tapmesh venue welcome' at the office, on the same network. Private keys are generated on this device
     and never leave it. If enrolment is interrupted, run the same command again to resume.
 
+    On a board, 'sudo tapmesh board setup CODE' also starts the programs.
+
     \b
     Examples:
       tapmesh join 6APD5-JFDCC-90NR6-D7GJ1-358BN
@@ -89,21 +90,15 @@ def _print_join_result(joined: JoinResult, directory: Path) -> None:
     echo(f"Joined: {describe_device(joined.certificate)}")
     imported = f"imported {format_entries(joined.entries)}" if joined.entries else "this device is up to date"
     echo(f"Venue fingerprint {joined.venue_fingerprint}; {imported}.")
-    first, *others = suggest_programs(joined.certificate.roles, directory, has_zone=bool(joined.zone))
-    echo(f"Next: tapmesh doctor --dir {shlex.quote(str(directory))}, then: {first}")
-    echo_lines(f"In another terminal: {command}" for command in others)
+    command = suggest_program(joined.certificate.roles, directory, has_zone=bool(joined.zone))
+    echo(f"Next: tapmesh doctor --dir {shlex.quote(str(directory))}, then: {command}")
 
 
-def suggest_programs(roles: frozenset[Role], directory: Path, *, has_zone: bool) -> list[str]:
-    """Return the command lines that put all of a device's roles to use. Capitals mark what the operator fills in."""
-    where = f"--dir {shlex.quote(str(directory))}"
-    commands = [f"tapmesh settlement run {where} --listen 0.0.0.0:7443"] if Role.SETTLEMENT in roles else []
-    program = next((name for needed, name in _PROGRAMS if roles & needed), None if commands else "node")
-    if program is not None:
-        zone = "" if has_zone else " --zone ZONE"
-        upstream = " --upstream https://SETTLEMENT_HOST:7443" if Role.GATEWAY in roles else ""
-        commands.append(f"tapmesh {program} run {where}{zone}{upstream}")
-    return commands
+def suggest_program(roles: frozenset[Role], directory: Path, *, has_zone: bool) -> str:
+    """Return the command line that puts a device's roles to use. Capitals mark what the operator fills in."""
+    program = program_for(roles)
+    options = " --listen 0.0.0.0:7443" if program == "settlement" else "" if has_zone else " --zone ZONE"
+    return f"tapmesh {program} run --dir {shlex.quote(str(directory))}{options}"
 
 
 # -- Office commands ---------------------------------------------------------------------------------------------------
@@ -142,7 +137,7 @@ def enrol_from_list(
     if page is not None and issued:
         echo(f"Printable page: {page}. Keep it secret: anyone who has it can join as these devices.")
     if issued:
-        echo(f"Next: tapmesh venue welcome --venue {venue}; then on each device: tapmesh join CODE")
+        echo(f"Next: tapmesh venue welcome --venue {venue}; then on each board: sudo tapmesh board setup CODE")
 
 
 def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Iterator[str]:
@@ -157,7 +152,7 @@ def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Ite
             yield "  Nothing was changed. To change its roles, enrol it again:"
             yield "  1. Let it run until 'tapmesh status' shows that all its sales are synced, then stop it."
             yield f"  2. Run: tapmesh venue retire {name!r} --venue {venue}"
-            yield "  3. Repeat this command, and join with the new code in a new directory."
+            yield "  3. Repeat this command, and join with the new code: after 'board retire', or in a new directory."
         if enrolled.zone != listed.zone and listed.zone is not None:
             toml = json.dumps(listed.zone, ensure_ascii=False)
             yield f"{differs}: it joined for {_format_zone(enrolled)}, the list says {_format_zone(listed)}."

@@ -20,7 +20,8 @@ ol { list-style: none; margin: 6mm 0 0; padding: 0; display: flex; flex-wrap: wr
 li { width: 84mm; border: 0.3mm dashed #666; padding: 3mm; display: flex; gap: 3mm; break-inside: avoid; }
 svg { width: 32mm; height: 32mm; flex: none; }
 strong { display: block; font-size: 13pt; }
-code { display: block; margin-top: 2mm; font: 10.5pt/1.5 ui-monospace, monospace; }
+small { display: block; margin-top: 2mm; font: 8pt ui-monospace, monospace; }
+code { display: block; font: 10.5pt/1.5 ui-monospace, monospace; }
 """
 
 
@@ -31,7 +32,8 @@ def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[Device
         f"<title>Join codes: {escape(venue)}</title>\n"
         f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{escape(venue)}: join codes</h1>\n"
         f"<p>Venue fingerprint {escape(fingerprint)}. Each code works once, for one device. On the device, run "
-        "<b>tapmesh join CODE</b>. Keep this page secret, and destroy it once all devices have joined.</p>\n"
+        "<b>sudo tapmesh board setup CODE</b>. Keep this page secret, and destroy it once all devices have "
+        "joined.</p>\n"
         f"<ol>\n{slips}\n</ol>\n</body>\n</html>\n"
     )
 
@@ -42,8 +44,8 @@ def _render_slip(assignment: DeviceAssignment, code: JoinCode) -> str:
     roles = ", ".join(sorted(role.value for role in assignment.roles))
     zone = f" in {assignment.zone}" if assignment.zone else ""
     code_html = "<br>".join(escape(part) for part in _split_code(str(code)))
-    name = escape(assignment.name)
-    return f"<li>{svg}<div><strong>{name}</strong>{escape(roles + zone)}<code>{code_html}</code></div></li>"
+    name, command = escape(assignment.name), f"<small>sudo tapmesh board setup</small><code>{code_html}</code>"
+    return f"<li>{svg}<div><strong>{name}</strong>{escape(roles + zone)}{command}</div></li>"
 
 
 def _split_code(code: str) -> tuple[str, str]:

@@ -11,11 +11,14 @@ import click
 import pytest
 
 from mesh.cli import main
+from reader.screen.page_server import LAUNCH_FILE
 from tests.support.paths import TREE
 from tests.support.processes.programs import PATIENCE_S
 
 UNITS = TREE / "packaging" / "systemd"
-SERVICES = sorted(path.name for path in UNITS.glob("*.service"))
+KIOSK = "tapmesh-kiosk@.service"
+SERVICES = sorted(path.name for path in UNITS.glob("*.service") if path.name != KIOSK)
+"""The units that run tapmesh. The kiosk runs a browser, which has its own sandbox."""
 COMMAND = "/usr/local/bin/tapmesh"
 EXPOSURE_MAX = 25
 """Tenths, as `systemd-analyze security` counts: 0 is confined entirely, 100 not at all."""
@@ -36,10 +39,12 @@ def _settings(name: str, section: str) -> dict[str, list[str]]:
 def test_there_is_a_unit_for_each_program_that_runs_all_night() -> None:
     assert SERVICES == [
         "tapmesh-courier.service",
+        "tapmesh-courier@.service",
         "tapmesh-dashboard@.service",
         "tapmesh-fiscal.service",
         "tapmesh-fiscal@.service",
         "tapmesh-gateway.service",
+        "tapmesh-gateway@.service",
         "tapmesh-guest-page.service",
         "tapmesh-reader@.service",
         "tapmesh-settlement.service",
@@ -93,3 +98,12 @@ def test_unit_restarts_for_at_least_fifteen_minutes_but_not_for_ever(name: str) 
     assert "RestartPreventExitStatus" not in service
     tries_s = int(service["RestartSec"][0]) * int(unit["StartLimitBurst"][0])
     assert 15 * 60 <= tries_s < int(unit["StartLimitIntervalSec"][0])
+
+
+def test_kiosk_has_a_user_of_its_own_and_gets_only_the_launch_file() -> None:
+    service, unit = _settings(KIOSK, "Service"), _settings(KIOSK, "Unit")
+    assert service["User"] == service["Group"] == ["tapmesh-kiosk"] and "SupplementaryGroups" not in service
+    users = [line.split()[:2] for line in (UNITS / "tapmesh.sysusers").read_text("utf-8").splitlines()]
+    assert ["u", "tapmesh-kiosk"] in users and ["m", "tapmesh-kiosk"] not in users
+    assert service["LoadCredential"] == [f"{LAUNCH_FILE}:/var/lib/tapmesh/%i/{LAUNCH_FILE}"]
+    assert not {"Requires", "BindsTo", "PartOf"} & unit.keys(), "it must outlast a restart of the reader"

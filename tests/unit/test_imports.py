@@ -49,7 +49,7 @@ PURE: Final = tuple(
     reader.tap.machine reader.tap.venue_views reader.wristbands.authorisation reader.wristbands.offline_limits
     reader.wristbands.online_checks mesh.messages reader.payments reader.tap.payment_flow reader.tap.phases
     reader.tap.staff_actions reader.tap.state reader.wristbands.decline_text reader.wristbands.torn_tap
-    mesh.payouts
+    mesh.payouts reader.board.pi_uart reader.board.plan
     reader.chips.secure_messaging reader.chips.ntag424_layout reader.chips.ntag424_native
     """.split()
 )

@@ -110,7 +110,7 @@ async def join_venue(
         raise last_error
     raise NoOffice(
         "cannot find the venue's office on this network; nothing was sent. Run 'tapmesh venue welcome' on the office "
-        "machine. If it is already running, the network blocks discovery: use 'tapmesh join CODE --at ADDRESS:PORT', "
+        "machine. If it is already running, the network blocks discovery: add '--at ADDRESS:PORT', "
         "or connect by cable"
     )
 
@@ -168,7 +168,7 @@ def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
     if (directory / keys.CERTIFICATE_FILE).exists() and keys.load_identity(directory).root.venue_id != venue_id:
         raise VenueMismatch(
             f"the device in {directory} and this code belong to different venues; nothing was changed. To join a new "
-            "event, pass a new directory with --dir"
+            "event, run 'sudo tapmesh board retire' first, or pass a new directory with --dir"
         )
 
 

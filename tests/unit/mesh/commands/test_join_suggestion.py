@@ -4,10 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from mesh.commands.join import suggest_programs
+from mesh.commands.join import suggest_program
 from mesh.core.kinds import Role
-
-UPSTREAM = " --upstream https://SETTLEMENT_HOST:7443"
 
 
 @pytest.mark.parametrize(
@@ -17,20 +15,19 @@ UPSTREAM = " --upstream https://SETTLEMENT_HOST:7443"
         ("till", "reader run --dir d"),
         ("till manager", "reader run --dir d"),
         ("till courier", "reader run --dir d"),
-        ("till gateway", "reader run --dir d" + UPSTREAM),
-        ("gateway", "gateway run --dir d" + UPSTREAM),
+        ("till gateway", "reader run --dir d"),
+        ("gateway", "gateway run --dir d"),
+        ("gateway settlement", "gateway run --dir d"),
         ("courier", "courier run --dir d"),
-        ("courier gateway", "courier run --dir d" + UPSTREAM),
+        ("courier gateway", "courier run --dir d"),
         ("manager", "node run --dir d"),
         ("settlement", "settlement run --dir d --listen 0.0.0.0:7443"),
     ],
 )
 def test_suggestion_puts_every_role_to_use(roles, expected):
-    assert suggest_programs(frozenset(map(Role, roles.split())), Path("d"), has_zone=True) == [f"tapmesh {expected}"]
+    assert suggest_program(frozenset(map(Role, roles.split())), Path("d"), has_zone=True) == f"tapmesh {expected}"
 
 
-def test_settlement_service_with_another_role_needs_two_programs():
-    assert suggest_programs(frozenset({Role.SETTLEMENT, Role.TILL}), Path("my dir"), has_zone=False) == [
-        "tapmesh settlement run --dir 'my dir' --listen 0.0.0.0:7443",
-        "tapmesh reader run --dir 'my dir' --zone ZONE",
-    ]
+def test_suggestion_quotes_the_directory_and_asks_for_a_missing_zone():
+    suggestion = suggest_program(frozenset({Role.TILL}), Path("my dir"), has_zone=False)
+    assert suggestion == "tapmesh reader run --dir 'my dir' --zone ZONE"

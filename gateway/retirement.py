@@ -1,0 +1,25 @@
+"""The checks of `tapmesh board retire` for a gateway or a ledger: what it has not passed on yet."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from gateway.backends.dead_letters import read_dead_letters
+from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.fiscal.outbox import NotSetUp, open_outbox_read_only
+from gateway.fiscal.status import register_statuses
+from mesh.core.certificate import VenueRoot
+from mesh.core.text import format_count
+
+
+def undelivered_records(directory: Path, root: VenueRoot) -> Iterator[tuple[str, str]]:
+    """Yield a problem and its remedy for each kind of record that has not reached its recipient."""
+    if rejected := read_dead_letters(directory / LOCAL_LEDGER_FILE):
+        remedy = f"List them with 'sudo -u tapmesh tapmesh gateway dead-letters --dir {directory}'"
+        yield f"Backends have rejected {format_count(len(rejected), 'record')}", remedy
+    with suppress(NotSetUp), open_outbox_read_only(directory) as outbox:
+        if waiting := sum(status.waiting for status in register_statuses(directory, root, outbox)):
+            remedy = f"Keep this board online, and see 'sudo -u tapmesh tapmesh fiscal status --dir {directory}'"
+            yield f"It has {format_count(waiting, 'sale')} to declare to the fiscal API", remedy

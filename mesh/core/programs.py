@@ -1,0 +1,20 @@
+"""The program that runs a device."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from mesh.core.kinds import SELLING, Role
+
+_PROGRAMS: Final = (
+    (SELLING, "reader"),
+    ({Role.COURIER}, "courier"),
+    ({Role.GATEWAY}, "gateway"),
+    ({Role.SETTLEMENT}, "settlement"),
+)
+"""The first match covers the device's other roles: each of the first three can forward, and a gateway runs a ledger."""
+
+
+def program_for(roles: frozenset[Role]) -> str:
+    """Return NAME of the command `tapmesh NAME run` that puts these roles to use."""
+    return next((name for needed, name in _PROGRAMS if roles & needed), "node")

@@ -1,0 +1,122 @@
+"""`tapmesh board`: the command line."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
+
+import click
+
+from mesh.commands.output import EXIT_LOCAL, echo, exit_on_error
+from mesh.core.join_code import parse_code
+from mesh.limits import ZONE_CHARS_MAX
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.program import EndpointType
+from mesh.translations import LANGUAGES
+from reader.board.access_point import WifiOptions
+from reader.board.machine import Machine
+from reader.cli import CardTerminalType
+from reader.register.printer import Printer
+
+_Command = TypeVar("_Command", bound=Callable[..., Any])
+_NONE: Final = "none"
+_AUTO: Final = "auto"
+
+
+@click.group()
+@click.pass_context
+def board(context: click.Context) -> None:
+    """Enrol and start this machine with one command; retire it after the event."""
+    context.obj = context.obj or Machine(echo)
+
+
+def _check_setting(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
+    """Refuse a value with which the device's program would not start."""
+    if value in {None, _NONE}:
+        return value
+    if not value or not value.isprintable():
+        raise click.BadParameter("it is empty or has a control character")
+    if option.name == "card_terminal":
+        return str(CardTerminalType().convert(value, option, context))
+    if option.name == "tablets":
+        endpoint = EndpointType().convert(value if ":" in value else f"{value}:7481", option, context)
+        if endpoint.is_wildcard:
+            raise click.BadParameter("give the address at which tablets reach this board, like 192.0.2.7")
+        return str(endpoint)
+    if option.name == "zone" and len(value) > ZONE_CHARS_MAX:
+        raise click.BadParameter(f"a zone has at most {ZONE_CHARS_MAX} characters")
+    return value
+
+
+def _setting(flag: str, metavar: str, text: str) -> Callable[[_Command], _Command]:
+    return click.option(flag, metavar=metavar, callback=_check_setting, help=text)
+
+
+@board.command()
+@click.argument("code", nargs=-1)
+@click.option("--at", type=EndpointType(), help="Address of the office, if mDNS does not find it.")
+@_setting("--nfc", "DEVICE", "NFC reader, as for 'reader run --device'; 'auto' detects it again [default: detected].")
+@click.option("--kiosk/--no-kiosk", default=None, help="Show the register on this board's screen at boot.")
+@_setting("--printer", "ADDRESS", "Receipt printer: HOST:PORT, a device file such as /dev/usb/lp0, or 'none'.")
+@_setting("--card-terminal", "ADDRESS", "Caisse-AP card terminal at HOST:PORT, 'by hand' if standalone, or 'none'.")
+@_setting("--tablets", "ADDRESS", "Serve the register to tablets at this address of the board, or 'none'.")
+@click.option("--texts", type=click.Choice(sorted(LANGUAGES)), help="Language of the register and the poster.")
+@_setting("--zone", "NAME", "Zone of this device, if the device list gives none.")
+@_setting("--interface", "ADDRESS", "Use only the network interface with this IPv4 address, or 'none' for all.")
+@click.option("--access-point/--no-access-point", default=None, help="Open a Wi-Fi network for couriers' phones.")
+@click.option("--wifi-name", metavar="NAME", help="Its name, the same on every board [default: Bars].")
+@click.option("--wifi-password", metavar="PASSWORD", help="Its password, the same on every board.")
+@click.option("--wifi-country", metavar="CODE", help="The country that the event is in, such as DE.")
+@click.option("--wifi-channel", type=click.IntRange(1, 13), help="Alternate 1, 6 and 11 between bars [default: 1].")
+@click.option("--wifi-interface", metavar="NAME", help="Its radio [default: one that is not connected].")
+@click.option("--disconnect-wifi", is_flag=True, help="Let the access point take a radio that is connected.")
+@click.pass_obj
+def setup(machine: Machine, /, code: tuple[str, ...], at: Endpoint | None, nfc: str | None, **options: Any) -> None:
+    """Enrol this board with a join code, and start its programs now and at every boot.
+
+    Detects the NFC reader, writes the settings, and runs 'tapmesh doctor'. Repeat it at any time, without the code,
+    to add an option or to check the board: earlier options are kept. Exit code: 0 if READY, otherwise 2 to 4.
+
+    \b
+    Examples:
+      sudo tapmesh board setup 6APD5-JFDCC-90NR6-D7GJ1-358BN --kiosk
+      sudo tapmesh board setup --printer /dev/usb/lp0 --card-terminal 'by hand'
+      sudo tapmesh board setup --access-point --wifi-password 'long secret' --wifi-country DE
+    """
+    from reader.board.setup import SetupRequest, set_up  # noqa: PLC0415 - keeps --help fast
+
+    keys = ("printer", "card_terminal", "tablets", "texts", "zone", "interface")
+    changes = {key: None if options[key] == _NONE else options[key] for key in keys if options[key] is not None}
+    if nfc not in {None, _AUTO}:
+        changes["device"] = nfc
+    wifi_keys = ("wifi_name", "wifi_password", "wifi_country", "wifi_channel", "wifi_interface", "disconnect_wifi")
+    wifi = WifiOptions(*(options[key] for key in wifi_keys))
+    with exit_on_error():
+        if (printer := changes.get("printer")) is not None:
+            Printer(printer)  # Checks the address.
+        parsed = parse_code(" ".join(code)) if code else None
+        request = SetupRequest(parsed, at, changes, nfc == _AUTO, options["kiosk"], options["access_point"], wifi)
+        is_ready = set_up(machine, request)
+    if not is_ready:
+        raise click.exceptions.Exit(EXIT_LOCAL)
+
+
+@board.command()
+@click.option("--with-ledger", is_flag=True, help="Confirm that the event no longer needs the ledger on this board.")
+@click.option("--force", is_flag=True, help="Retire a board whose sales can never be settled. They are kept.")
+@click.pass_obj
+def retire(machine: Machine, *, with_ledger: bool, force: bool) -> None:
+    """End this board's event, and keep its hardware settings for the next one.
+
+    Stops the programs and moves the event's data to /var/lib/tapmesh/retired. Nothing is deleted. Refuses while the
+    board has unsettled sales, an open cash drawer or an unfinished order.
+
+    \b
+    Examples:
+      sudo tapmesh board retire
+      sudo tapmesh board retire --with-ledger
+    """
+    from reader.board.retire import retire as retire_board  # noqa: PLC0415 - keeps --help fast
+
+    with exit_on_error():
+        retire_board(machine, with_ledger=with_ledger, force=force)

@@ -1,0 +1,234 @@
+"""The machine that is being set up: its files, its systemd and its service user."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import pwd
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from mesh.errors import LocalError, StorageError
+from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.shell.system.files import sync_directory
+
+SERVICE_USER: Final = "tapmesh"
+_SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_JOURNAL_LINES: Final = 8
+_STATUS_S_MAX: Final = 10.0
+
+
+class BoardError(LocalError):
+    """The board cannot be set up or retired as requested."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnitState:
+    active: str
+    """systemd's ActiveState."""
+    invocation: str
+    """Changes with each start."""
+
+    @property
+    def is_running(self) -> bool:
+        return self.active == "active"
+
+    @property
+    def is_stopped(self) -> bool:
+        """False also while a failing unit waits for its next attempt."""
+        return self.active in {"inactive", "failed"}
+
+
+@dataclass
+class Machine:
+    """`say` prints a line for the operator. `root` is a prefix for all system paths."""
+
+    say: Callable[[str], None]
+    root: Path = Path("/")
+
+    # -- Files -----------------------------------------------------------------------------------------------------
+
+    def path(self, absolute: str) -> Path:
+        return self.root / absolute.lstrip("/")
+
+    def read(self, absolute: str) -> str:
+        """Return a system file's text, or an empty string if it cannot be read."""
+        try:
+            return self.path(absolute).read_text("utf-8", "surrogateescape")
+        except OSError:
+            return ""
+
+    def write(self, absolute: str, text: str, *, private: bool = False) -> None:
+        """Replace a file atomically and durably, unless it already has this text."""
+        path = self.path(absolute)
+        if path.exists() and self.read(absolute) == text:
+            return
+        partial = path.with_name(f".{path.name}.partial")
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            partial.unlink(missing_ok=True)
+            partial.touch(0o600 if private else 0o644)
+            with partial.open("w", encoding="utf-8", errors="surrogateescape") as file:
+                file.write(text)
+                file.flush()
+                os.fsync(file.fileno())
+            partial.replace(path)
+            sync_directory(path.parent)
+        except OSError as error:
+            raise StorageError(f"{path} cannot be written: {error.strerror}. Check the disk, then try again") from error
+
+    def remove(self, absolute: str) -> None:
+        self.path(absolute).unlink(missing_ok=True)
+
+    # -- Programs --------------------------------------------------------------------------------------------------
+
+    def has_program(self, name: str) -> bool:
+        return shutil.which(name, path=_SYSTEM_PATH) is not None
+
+    def run(self, *command: str) -> subprocess.CompletedProcess[str]:
+        environment = {**os.environ, "PATH": _SYSTEM_PATH}
+        return subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment, check=False
+        )
+
+    def missing_packages(self, needed: Mapping[str, str]) -> list[str]:
+        """Return the Debian packages that are not installed. `needed` maps each to one of its programs."""
+        return [package for package, program in needed.items() if not self.has_program(program)]
+
+    def run_doctor(self, directory: Path) -> bool:
+        """Print the report of `tapmesh doctor`, run with the service's permissions. Return True if it is READY."""
+        user = pwd.getpwnam(SERVICE_USER)
+        done = subprocess.run(
+            [sys.executable, "-m", "mesh", "doctor", "--dir", str(directory)],
+            stdin=subprocess.DEVNULL,
+            cwd="/",
+            user=user.pw_uid,
+            group=user.pw_gid,
+            extra_groups=os.getgrouplist(SERVICE_USER, user.pw_gid),
+            check=False,
+        )
+        return done.returncode == 0
+
+    def is_serving(self, directory: Path) -> bool:
+        """Return True if the device's program has started far enough to report its status, and any ledger is open."""
+        try:
+            with connect_status(directory, _STATUS_S_MAX) as program:
+                settlement = program.request().get("settlement")
+        except (NotRunning, NoStatusResponse):
+            return False
+        return settlement is None or bool(settlement["ledger"] or settlement.get("standby"))
+
+    def pause(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    # -- systemd ---------------------------------------------------------------------------------------------------
+
+    def systemctl(self, *arguments: str) -> None:
+        done = self.run("systemctl", *arguments)
+        if done.returncode:
+            raise BoardError(f"'systemctl {' '.join(arguments)}' failed: {done.stderr.strip()}")
+
+    def unit_state(self, unit: str) -> UnitState:
+        lines = self.run("systemctl", "show", "--property=ActiveState,InvocationID", unit).stdout.splitlines()
+        values = dict(line.split("=", 1) for line in lines)
+        return UnitState(values.get("ActiveState", "inactive"), values.get("InvocationID", ""))
+
+    def start(self, unit: str, *, anew: bool = False) -> None:
+        """Enable a unit and start it, or restart it if `anew`. The caller checks that it runs."""
+        self.systemctl("enable", unit)
+        if anew or not self.unit_state(unit).is_running:
+            self.run("systemctl", "reset-failed", unit)
+            self.run("systemctl", "restart", unit)
+
+    def stop(self, units: Iterable[str]) -> None:
+        for unit in units:
+            if not self.unit_state(unit).is_stopped:
+                self.systemctl("stop", unit)
+
+    def disable(self, units: Sequence[str]) -> None:
+        self.stop(units)
+        for unit in units:
+            self.run("systemctl", "reset-failed", unit)
+            if self.run("systemctl", "is-enabled", unit).stdout.startswith("enabled"):
+                self.systemctl("disable", unit)
+
+    def show_journal(self, unit: str) -> None:
+        self.run("journalctl", "--sync")
+        done = self.run("journalctl", "--boot", "--unit", unit, f"--lines={_JOURNAL_LINES}", "--output=cat", "--quiet")
+        self.say(f"{unit} does not run. Its last messages:")
+        for line in done.stdout.splitlines():
+            self.say(f"  {line}")
+
+    # A restart is noted before the change that needs it, so that an interrupted command cannot forget it. A reboot
+    # restarts everything, and clears /run.
+
+    def request_restart(self, part: str) -> None:
+        self.write(f"/run/tapmesh-board/restart-{part}", "")
+
+    @contextmanager
+    def pending_restart(self, part: str) -> Iterator[bool]:
+        """Yield True if a restart was requested. The request ends if the block completes."""
+        marker = f"/run/tapmesh-board/restart-{part}"
+        yield self.path(marker).exists()
+        self.remove(marker)
+
+    # -- Users -----------------------------------------------------------------------------------------------------
+
+    def require_usable(self) -> None:
+        if os.geteuid() != 0:
+            raise BoardError("this command must run as root: put sudo in front of it. Nothing was changed")
+        if not self.path("/run/systemd/system").is_dir():
+            raise BoardError("this machine does not run systemd: use 'tapmesh join' instead. Nothing was changed")
+        if not self.has_user(SERVICE_USER) or self.run("systemctl", "cat", "tapmesh-gateway@any.service").returncode:
+            raise BoardError(
+                "the user tapmesh or its systemd units are missing: run the install script of this version first. "
+                "Nothing was changed"
+            )
+
+    def has_user(self, name: str) -> bool:
+        try:
+            pwd.getpwnam(name)
+        except KeyError:
+            return False
+        return True
+
+    @contextmanager
+    def exclusively(self) -> Iterator[None]:
+        """Keep other board commands out, and give new files their default permissions."""
+        umask = os.umask(0o022)
+        try:
+            self.write("/run/tapmesh-board/lock", "", private=True)
+            with self.path("/run/tapmesh-board/lock").open("rb") as lock:
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    raise BoardError("another 'tapmesh board' command is running. Nothing was changed") from None
+                yield
+        finally:
+            os.umask(umask)
+
+    @contextmanager
+    def as_service_user(self) -> Iterator[None]:
+        """Act with the service's permissions, so that it owns whatever is created and can open whatever is found."""
+        user, group, groups = pwd.getpwnam(SERVICE_USER), os.getegid(), os.getgroups()
+        os.chdir("/")  # The service user may not enter the caller's directory.
+        os.initgroups(SERVICE_USER, user.pw_gid)
+        os.setegid(user.pw_gid)
+        os.seteuid(user.pw_uid)
+        try:
+            yield
+        finally:
+            os.seteuid(0)
+            os.setegid(group)
+            os.setgroups(groups)
+
+    def give_to_service_user(self, directory: Path) -> None:
+        """Change the owner of a device that somebody enrolled as root."""
+        self.run("chown", "--recursive", "--no-dereference", "--from=root", f"{SERVICE_USER}:", str(directory))

@@ -1,0 +1,142 @@
+"""Find the money records that would be stranded if a device were retired. Read-only; the device may be running."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from importlib.metadata import entry_points
+from pathlib import Path
+from typing import Final
+
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.kinds import Lane, Role
+from mesh.core.text import format_count
+from mesh.errors import TapmeshError
+from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
+from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.shell.storage.damage import MARKER_SUFFIX
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from mesh.shell.storage.stored_state import StoredState, open_stored_state
+from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from reader.orders.intent import decode_open_intents
+from reader.orders.saved_order import split_intent_rows
+from reader.register.state import read_register_state
+
+CHECKS_GROUP: Final = "tapmesh.retirement"
+"""Entry points `(directory, root) -> Iterable[tuple[problem, remedy]]`, because `reader` does not import `gateway`."""
+_STATUS_S_MAX: Final = 10.0
+_CARRIERS: Final = frozenset({Role.GATEWAY, Role.COURIER})
+_SYNC: Final = (
+    "Keep this board running on a network with a gateway and the ledger, or send a courier there and back, until the "
+    "acknowledgements arrive"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    problem: str
+    remedy: str
+
+
+@dataclass(slots=True)
+class Findings:
+    """`obstacles` prevent retirement, and `notes` do not."""
+
+    obstacles: list[Obstacle] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+def examine(directory: Path, *, with_ledger: bool) -> Findings:
+    """`with_ledger` means that the operator knows of the ledger on this board, and wants to retire it."""
+    findings = Findings()
+    if not (directory / CERTIFICATE_FILE).exists() and not (directory / OWN_FILE).exists():
+        return findings  # An enrolment that never finished.
+    try:
+        root, certificate = read_device_certificates(directory)
+        findings.obstacles += _undelivered(directory)  # First: a status request also flushes what has just arrived.
+        findings.obstacles += _open_business(directory)
+        with open_stored_state(directory, certificate, root) as state:
+            _examine_logs(state, certificate, findings)
+        findings.obstacles += _check_other_packages(directory, root)
+        if Role.SETTLEMENT in certificate.roles and not with_ledger:
+            findings.obstacles.append(_ledger_obstacle(directory))
+    except (TapmeshError, OSError) as error:
+        remedy = f"Run 'sudo -u tapmesh tapmesh doctor --dir {directory}', and see recovery.md in the manual"
+        findings.obstacles.append(Obstacle(f"Its data cannot be read, and may hold unsettled sales: {error}", remedy))
+    return findings
+
+
+def _examine_logs(state: StoredState, certificate: DeviceCertificate, findings: Findings) -> None:
+    revoked, config = state.views.trust.revocations, state.views.venue.document()
+    own = others = MoneyAtRisk()
+    for log_id, genesis in state.geneses.items():
+        author = genesis.certificate.serial
+        if genesis.lane is Lane.MONEY and author == certificate.serial:
+            own += _unsettled(state, log_id)
+        elif genesis.lane is Lane.MONEY and author not in revoked:
+            others += _unsettled(state, log_id)
+
+    def describe(money: MoneyAtRisk) -> str:
+        count = money.taps + sum(total.count for _, total in (*money.payments, *money.drawer))
+        amount = "" if config is None else f" ({config.currency.format(money.amount_minor)})"
+        return f"{format_count(count, 'unsettled transaction')}{amount}"
+
+    if own.has_money:
+        remedy = _SYNC
+        if certificate.serial in revoked:
+            remedy = "This device was revoked, so it cannot sync. Take it to the office, which decides on these sales"
+        findings.obstacles.append(Obstacle(f"It has {describe(own)}", remedy))
+    if others.has_money and certificate.roles & _CARRIERS:
+        findings.obstacles.append(Obstacle(f"It carries {describe(others)} of other devices", _SYNC))
+    elif others.has_money:
+        findings.notes.append(f"The data includes copies of {describe(others)} of other devices.")
+
+
+def _unsettled(state: StoredState, log_id: bytes) -> MoneyAtRisk:
+    first_seq = state.settled_seq(log_id) + 1
+    last_seq = state.own[log_id][1] if log_id in state.own else state.held_seq(log_id)
+    if first_seq > last_seq:
+        return MoneyAtRisk()
+    return sum_money_at_risk(entry for batch in state.batches(log_id, first_seq, last_seq) for entry in batch.entries)
+
+
+def _open_business(directory: Path) -> Iterator[Obstacle]:
+    """Report what the register has begun but not yet recorded."""
+    path = directory / OWN_FILE
+    if not path.exists():
+        if path.with_name(OWN_FILE + MARKER_SUFFIX).exists():
+            yield Obstacle(f"{OWN_FILE}, which had its sales, is missing", "Restore it: see recovery.md in the manual")
+        return
+    with closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
+        rows = list(store.intents())
+    intents, order = split_intent_rows(rows)
+    if unfinished := sum(not pending.committed for pending in decode_open_intents(intents)):
+        remedy = "Tap the same wristband again, or cancel the order on the register"
+        yield Obstacle(f"It has {format_count(unfinished, 'unfinished tap')}", remedy)
+    if order is not None:
+        yield Obstacle("It has an unfinished order", "Complete or cancel it on the register")
+    if read_register_state(rows).is_open:
+        yield Obstacle("Its cash drawer is open", "On the register, touch More, Cash drawer, Count and close")
+
+
+def _undelivered(directory: Path) -> Iterator[Obstacle]:
+    """Report the backends that a running program has yet to serve. The acknowledgements speak for the ledger."""
+    with suppress(NotRunning, NoStatusResponse), connect_status(directory, _STATUS_S_MAX) as program:
+        for upstream in program.request().get("upstreams") or ():
+            if upstream["remaining"] and upstream["upstream"].startswith(("json+", "sales+", "postgres")):
+                problem = f"{upstream['upstream']} has yet to receive {format_count(upstream['remaining'], 'record')}"
+                yield Obstacle(problem, "Keep this board running until that backend is reachable")
+
+
+def _check_other_packages(directory: Path, root: VenueRoot) -> Iterator[Obstacle]:
+    for point in entry_points(group=CHECKS_GROUP):
+        yield from (Obstacle(problem, remedy) for problem, remedy in point.load()(directory, root))
+
+
+def _ledger_obstacle(directory: Path) -> Obstacle:
+    return Obstacle(
+        "It runs the event's ledger, which the other boards and all payouts need",
+        "Retire the other boards and finish the payouts first. Back the ledger up with 'sudo -u tapmesh tapmesh "
+        f"settlement backup /tmp/ledger.db --dir {directory}', copy that file to another disk, and add --with-ledger",
+    )

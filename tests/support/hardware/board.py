@@ -1,0 +1,122 @@
+"""A board in a temporary directory, with a model of systemctl. The acceptance test uses the real systemd."""
+
+import subprocess
+import tomllib
+from collections import Counter
+from contextlib import contextmanager, nullcontext
+from queue import SimpleQueue
+from threading import Thread
+
+import trio
+from click.testing import CliRunner
+
+from mesh.shell.join.server import JoinServerOptions, serve_joins
+from mesh.shell.net.network import Endpoint
+from reader.board.cli import board
+from reader.board.machine import Machine
+from tests.support.devices.joining import LOOPBACK, PATIENCE_S, OpenOffice, RecordedOutput, make_event
+
+READER = "tapmesh-reader@device.service"
+ORDERS = "tapmesh-reader@device.socket"
+
+
+class PowerCut(BaseException):
+    """Ends a command at an arbitrary point."""
+
+
+class FakeBoard(Machine):
+    """`before` is called with each external command. Units in `broken` fail as soon as they start."""
+
+    def __init__(self, root):
+        self.lines = []
+        super().__init__(self.lines.append, root)
+        self.path("/var/lib/tapmesh").mkdir(parents=True)
+        self.device = self.path("/var/lib/tapmesh/device")
+        self.programs, self.enabled, self.running, self.broken = set(), set(), set(), set()
+        self.starts, self.commands, self.is_healthy = Counter(), [], True
+        self.before = lambda command: None
+
+    def tapmesh(self, *arguments, code=0):
+        """Run `tapmesh board`, and return all its output."""
+        self.lines.clear()
+        result = CliRunner().invoke(board, list(map(str, arguments)), obj=self, catch_exceptions=False)
+        output = "".join(f"{line}\n" for line in self.lines) + result.output
+        assert result.exit_code == code, output
+        return output
+
+    @property
+    def settings(self):
+        return tomllib.loads(self.read("/etc/tapmesh/board.toml"))
+
+    def files(self):
+        paths = (path for top in ("etc", "var") for path in (self.root / top).rglob("*"))
+        return {path: path.read_bytes() for path in paths if path.is_file()}
+
+    def add_interface(self, name, *, is_up, is_radio=False):
+        self.write(f"/sys/class/net/{name}/operstate", "up\n" if is_up else "down\n")
+        if is_radio:
+            self.path(f"/sys/class/net/{name}/phy80211").mkdir(exist_ok=True)
+
+    def run(self, *command):
+        self.before(command)
+        self.commands.append(" ".join(command))
+        output = self._systemctl(command[1], command[-1]) if command[0] == "systemctl" else ""
+        return subprocess.CompletedProcess(command, 0, output or "", "")
+
+    def _systemctl(self, verb, unit):
+        match verb:
+            case "show":
+                state = "active" if unit in self.running else "inactive"
+                return f"ActiveState={state}\nInvocationID={self.starts[unit]}\n"
+            case "is-enabled":
+                return "enabled" if unit in self.enabled else "disabled"
+            case "enable":
+                self.enabled.add(unit)
+            case "disable":
+                self.enabled.remove(unit)
+            case "stop":
+                self.running.discard(unit)
+            case "start" | "restart":
+                self.starts[unit] += 1
+                self.running = (self.running | {unit}) - self.broken
+        return None
+
+    def has_program(self, name):
+        return name in self.programs
+
+    def run_doctor(self, directory):
+        return self.is_healthy
+
+    def is_serving(self, directory):
+        return True
+
+    def pause(self, seconds):
+        pass
+
+    def require_usable(self):
+        pass
+
+    def as_service_user(self):
+        return nullcontext()
+
+
+@contextmanager
+def running_office(directory, name="Riverside"):
+    """Create an event, and serve its join codes from another thread: a command needs the main one."""
+    opened = SimpleQueue()
+
+    async def serve():
+        office = OpenOffice(await make_event(directory, name), RecordedOutput())
+        options = JoinServerOptions(Endpoint(LOOPBACK, 0), mdns=False, interface=None, until_all_joined=False)
+        async with trio.open_nursery() as nursery:
+            office.port = await nursery.start(serve_joins, office.venue, options, office.said)
+            opened.put((office, nursery.cancel_scope, trio.lowlevel.current_trio_token()))
+
+    thread = Thread(target=trio.run, args=(serve,), daemon=True)
+    thread.start()
+    office, scope, token = opened.get(timeout=PATIENCE_S)
+    try:
+        yield office
+    finally:
+        token.run_sync_soon(scope.cancel)
+        thread.join(PATIENCE_S)

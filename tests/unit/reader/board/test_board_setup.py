@@ -1,0 +1,215 @@
+"""`tapmesh board setup`, with a real office and a model of systemd."""
+
+import shutil
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from gateway.fiscal.setup import key_path
+from mesh.core.kinds import Role
+from mesh.shell.service.settings import MACHINE_FILE_VARIABLE, read_settings
+from mesh.shell.system.lock import lock_directory
+from reader.board import access_point, kiosk
+from reader.board.setup import FISCAL_KEY_FILE
+from tests.support.hardware.board import ORDERS, READER, FakeBoard, PowerCut, running_office
+from tests.support.hardware.serial_board import PtyBoard
+
+WIFI = ("--access-point", "--wifi-password", "long secret", "--wifi-country", "de")
+KIOSK = "tapmesh-kiosk@device.service"
+NUMBERS = count()
+
+
+@pytest.fixture(scope="module")
+def office(tmp_path_factory):
+    with running_office(tmp_path_factory.mktemp("office") / "event") as opened:
+        yield opened
+
+
+@pytest.fixture(scope="module")
+def enrolled(office, tmp_path_factory):
+    """A reader's directory, and the arguments that enrolled it."""
+    board, arguments = FakeBoard(tmp_path_factory.mktemp("enrolled")), joining(office)
+    board.tapmesh(*arguments, "--nfc", "none")
+    return board.device, arguments
+
+
+@pytest.fixture
+def board(tmp_path):
+    board = FakeBoard(tmp_path)
+    board.programs = {*kiosk.PACKAGES.values(), *access_point.PACKAGES.values(), "nmcli"}
+    board.write("/usr/lib/aarch64-linux-gnu/security/pam_systemd.so", "")
+    board.add_interface("eth0", is_up=True)
+    board.add_interface("wlan0", is_up=False, is_radio=True)
+    return board
+
+
+@pytest.fixture
+def bar(board, enrolled):
+    shutil.copytree(enrolled[0], board.device)
+    board.tapmesh("setup", "--nfc", "none")
+    return board
+
+
+def joining(office, roles="reader"):
+    (code,) = office.invite(f"Bar {next(NUMBERS)}", roles=frozenset(map(Role, roles.split())))
+    return "setup", code, "--at", office.at
+
+
+@pytest.mark.parametrize(
+    ("roles", "program", "settings"),
+    [
+        ("gateway settlement", "gateway", {}),
+        ("settlement", "settlement", {"listen": "0.0.0.0:7443"}),
+        ("courier", "courier", {}),
+    ],
+)
+def test_roles_decide_the_unit_and_the_settings(office, board, roles, program, settings):
+    assert board.tapmesh(*joining(office, roles)).splitlines()[-1].startswith("READY")
+    assert board.enabled == board.running == {f"tapmesh-{program}@device.service"}
+    assert board.settings == settings
+
+
+def test_fiscal_agent_starts_once_it_is_set_up(office, board):
+    board.tapmesh(*joining(office, "gateway settlement"))
+    assert key_path(Path()) == Path(FISCAL_KEY_FILE)
+    board.write(f"/var/lib/tapmesh/device/{FISCAL_KEY_FILE}", "key")
+    board.tapmesh("setup")
+    assert board.starts == {"tapmesh-gateway@device.service": 1, "tapmesh-fiscal@device.service": 1}
+
+
+def test_reader_that_is_plugged_in_later_is_found_by_repeating(office, board):
+    output = board.tapmesh(*joining(office), code=2)
+    assert output.splitlines()[-1].startswith("NOT READY: no NFC reader") and board.running == {ORDERS, READER}
+    board.path("/dev").mkdir()
+    pn532 = PtyBoard(board.path("/dev/ttyUSB0"))
+    pn532.plug_in()
+    try:
+        board.tapmesh("setup")
+    finally:
+        pn532.unplug()
+    assert board.settings["device"] == f"tty:{pn532.path}:pn532" and board.starts[READER] == 2
+
+
+def test_repeating_changes_nothing_and_needs_no_office(bar, enrolled):
+    before = bar.files()
+    bar.tapmesh("setup")
+    assert "Contacting" not in bar.tapmesh(*enrolled[1], "--nfc", "none")
+    assert bar.files() == before and bar.starts == {ORDERS: 1, READER: 1}
+
+
+def test_options_accumulate_and_reach_the_program(bar, monkeypatch):
+    bar.tapmesh("setup", "--kiosk")
+    assert bar.starts[READER] == 1 and KIOSK in bar.enabled
+    bar.tapmesh("setup", "--printer", '/dev/a "b" \\ é🍺', "--card-terminal", "by hand", "--tablets", "192.0.2.7")
+    bar.tapmesh("setup", "--card-terminal", "none")
+    monkeypatch.setenv(MACHINE_FILE_VARIABLE, str(bar.path("/etc/tapmesh/device.toml")))
+    expected = {"device": "none", "screen": "7480", "printer": '/dev/a "b" \\ é🍺', "tablets": "192.0.2.7:7481"}
+    assert read_settings(bar.device).values == {**expected, "zone": "north"}
+    assert (bar.starts[READER], bar.starts[KIOSK]) == (3, 1)
+    bar.tapmesh("setup", "--no-kiosk")
+    assert bar.enabled == bar.running == {ORDERS, READER}
+
+
+def test_owners_settings_are_neither_edited_nor_contradicted(bar):
+    bar.write("/etc/tapmesh/device.toml", '# Mine\nprinter = "/dev/usb/lp1"\n')
+    before = bar.files()
+    assert "device.toml sets printer" in bar.tapmesh("setup", "--printer", "/dev/usb/lp0", code=2)
+    bar.tapmesh("setup")
+    assert bar.files() == before
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--nfc", "bluetooth"], "invalid NFC reader path"),
+        (["--nfc", "pcsc"], "apt-get install pcscd libccid"),
+        (["--printer", "lp0"], "not a printer address"),
+        (["--tablets", "0.0.0.0"], "address at which tablets reach"),
+        (["--interface", "192.0.2.99"], "no network interface"),
+        (["--kiosk", *WIFI], "apt-get install cage hostapd'"),
+        (["--wifi-name", "Bars"], "need --access-point"),
+    ],
+)
+def test_bad_option_is_refused_before_the_code_is_used(board, enrolled, options, message):
+    board.programs -= {"cage", "hostapd"}
+    output = board.tapmesh(*enrolled[1], *options, code=2)
+    assert message in output and "Contacting" not in output
+    assert not board.files() and not board.enabled
+
+
+def test_verdict_is_not_ready_if_a_unit_or_the_doctor_fails(bar):
+    bar.broken = {KIOSK}
+    assert bar.tapmesh("setup", "--kiosk", code=2).splitlines()[-1].startswith(f"NOT READY: {KIOSK} does not run")
+    bar.broken, bar.is_healthy = set(), False
+    assert bar.tapmesh("setup", code=2).splitlines()[-1].startswith("NOT READY: see the lines marked BAD")
+
+
+def test_restart_is_not_forgotten_after_an_interruption(bar):
+    def interrupt(command):
+        if command == ("systemctl", "restart", READER):
+            raise PowerCut
+
+    bar.before = interrupt
+    with pytest.raises(PowerCut):
+        bar.tapmesh("setup", "--printer", "/dev/usb/lp0")
+    bar.before = lambda command: None
+    bar.tapmesh("setup")
+    assert bar.starts[READER] == 2
+
+
+def test_device_that_was_enrolled_by_hand_is_adopted_and_never_doubled(office, board, enrolled):
+    by_hand = shutil.copytree(enrolled[0], board.device.with_name("bar-a"), ignore=shutil.ignore_patterns("join-*"))
+    with lock_directory(by_hand):
+        assert "started by hand" in board.tapmesh("setup", code=2)
+    board.tapmesh(*enrolled[1], "--nfc", "none")
+    assert board.running == {"tapmesh-reader@bar-a.socket", "tapmesh-reader@bar-a.service"}
+    assert "is already enrolled as Bar" in board.tapmesh(*joining(office), code=2)
+    assert not board.device.exists()
+    shutil.copytree(by_hand, board.device)
+    assert "several devices" in board.tapmesh("setup", code=2)
+
+
+def test_next_event_needs_retirement_and_then_only_its_code(bar, tmp_path):
+    bar.tapmesh("setup", "--kiosk", *WIFI, "--printer", "/dev/usb/lp0", "--interface", "127.0.0.1")
+    bar.write("/var/lib/tapmesh/device/device.toml", 'zone = "south"\ncard_terminal = "by hand"\ntexts = "own.po"\n')
+    units, settings = set(bar.enabled), bar.settings
+    with running_office(tmp_path / "second", "Hillside") as second:
+        arguments = joining(second)
+        assert "sudo tapmesh board retire" in bar.tapmesh(*arguments, code=2)
+        assert bar.tapmesh("retire").splitlines()[-1].startswith("Retired.")
+        assert not bar.enabled and not bar.running
+        assert "not enrolled" in bar.tapmesh("setup", code=2)
+        bar.tapmesh(*arguments)
+    del settings["interface"]
+    assert bar.enabled == bar.running == units and bar.settings == {**settings, "card_terminal": "by hand"}
+
+
+def test_access_point_keeps_earlier_options_and_the_owners_lines(bar):
+    bar.tapmesh("setup", *WIFI, "--wifi-name", "Café & Bar")
+    conf = "/etc/hostapd/wlan0.conf"
+    bar.write(conf, bar.read(conf) + "# Mine\nbeacon_int=200\n")
+    bar.tapmesh("setup", "--wifi-channel", "6")
+    bar.tapmesh("setup")
+    wanted = {"ssid=Café & Bar", "wpa_passphrase=long secret", "country_code=DE", "channel=6", "# Mine"}
+    assert wanted <= set(bar.read(conf).splitlines()) and "Café &amp; Bar" in bar.read(access_point.POSTER)
+    assert not (bar.path(conf).stat().st_mode | bar.path(access_point.POSTER).stat().st_mode) & 0o077
+    assert (bar.starts["hostapd@wlan0.service"], bar.starts[READER]) == (2, 2)
+    assert bar.settings["phones"] == "192.168.84.1:80"
+    bar.tapmesh("setup", "--no-access-point")
+    assert bar.enabled == {ORDERS, READER} and "phones" not in bar.settings
+    assert "nmcli device set wlan0 managed yes" in bar.commands
+
+
+def test_access_point_does_not_take_the_only_link_unasked(bar):
+    bar.add_interface("eth0", is_up=False)
+    bar.add_interface("wlan0", is_up=True, is_radio=True)
+    before = bar.files()
+    assert "only network link" in bar.tapmesh("setup", *WIFI, code=2)
+    assert "8 to 63" in bar.tapmesh("setup", *WIFI, "--wifi-password", "secret\nssid=x", code=2)
+    assert bar.files() == before
+    bar.add_interface("wlx1", is_up=False, is_radio=True)
+    assert "needs --wifi-password" in bar.tapmesh("setup", "--access-point", code=2)
+    bar.tapmesh("setup", *WIFI)
+    assert "hostapd@wlx1.service" in bar.running
+    assert not [path for path, data in bar.files().items() if b"wlan0" in data]
