@@ -91,6 +91,8 @@ class Installation:
 
     def _roll_back(self) -> str:
         """Return to the old version, and describe the state of the machine."""
+        if self._restarted:
+            say("The upgrade failed. Going back to the old version...")
         try:
             if self._has_switched:
                 self._versions.make_current(self._old)
