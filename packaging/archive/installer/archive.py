@@ -61,15 +61,14 @@ class Archive:
         venv.create(environment, symlinks=True)  # Without ensurepip, which Debian packages separately.
         pip = [f"{environment}/bin/python", "-I", f"{self._pip}/pip", "--isolated", "--disable-pip-version-check"]
         options = ["--quiet", "--no-index", "--no-deps", "--no-cache-dir", "--compile", "--root-user-action=ignore"]
-        # A reader may be selling on this machine.
-        run("install the libraries", "nice", *pip, "install", *options, *self._wheels)
+        run("install the libraries", *pip, "install", *options, *self._wheels)
         _check_imports(environment)
         (environment / "build-id").write_text(self._build_id, encoding="ascii")
         run("write the files to disk", "sync", "--file-system", environment)
 
 
 def _check_imports(environment: Path) -> None:
-    run("load the new version", "nice", environment / "bin/python", "-I", "-c", _LOAD_EVERYTHING)
+    run("load the new version", environment / "bin/python", "-I", "-c", _LOAD_EVERYTHING)
 
 
 def _unpacked_bytes(wheel: Path) -> int:
