@@ -242,6 +242,7 @@ def test_second_tab_is_its_own_screen_even_if_duplicated_or_its_storage_is_damag
     }
     localStorage.screens = "{}";""")
     ben.page.reload()
+    ben.sees("plain", "READY")  # A touch is ignored just as CANCELLED disappears.
     ben.choose("Discard")
     assert not has_unpaid_order(ben)
 
