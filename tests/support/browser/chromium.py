@@ -23,6 +23,11 @@ QUIET: Final = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
     *("--disable-component-update", "--disable-sync", "--remote-debugging-pipe"),
 )
+LEAN: Final = (
+    "--no-startup-window",
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
+)
+"""Pages and processes that no test uses take more than half of the CPU time of a start."""
 _FIRST_FREE: Final = 10
 
 
@@ -31,7 +36,7 @@ class Chromium:
 
     def __init__(self, program: str, directory: Path, *options: str, inside: Sequence[str] = ()) -> None:
         """`program` is Chromium's path, `directory` its profile; `inside` is put before the command."""
-        arguments = [*inside, program, *QUIET, f"--user-data-dir={directory}", *options]
+        arguments = [*inside, program, *QUIET, *LEAN, f"--user-data-dir={directory}", *options]
         if os.geteuid() == 0:
             arguments.append("--no-sandbox")  # The sandbox does not work as root.
         to_browser, self._write = _pipe()
@@ -42,8 +47,7 @@ class Chromium:
             for source, destination in ((devnull, 0), (devnull, 1), (devnull, 2))
         ]
         wiring += [(os.POSIX_SPAWN_DUP2, to_browser, 3), (os.POSIX_SPAWN_DUP2, from_browser, 4)]
-        command = [*arguments, "about:blank"]
-        self.pid = os.posix_spawnp(command[0], command, os.environ, file_actions=wiring, setpgroup=0)
+        self.pid = os.posix_spawnp(arguments[0], arguments, os.environ, file_actions=wiring, setpgroup=0)
         for descriptor in (to_browser, from_browser, devnull):
             os.close(descriptor)
         self._request_id = 0
