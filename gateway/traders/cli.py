@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from datetime import date, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -21,7 +21,7 @@ from mesh.commands.inspection import print_json
 from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import fetch_entries, network_options, publishing_advice, sync_with_devices
-from mesh.commands.report_source import NightType, ReportRequest, open_verified_archive
+from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
 from mesh.limits import NIGHTS_MAX
@@ -264,8 +264,8 @@ def list_traders(source: Path | None, venue: Path | None, root_file: Path | None
     SOURCE is the directory of the ledger or of a device, or the archive of a night. The default is the office, with
     the sales that it had at its last sync.
     """
-    with exit_on_error(), _open_source(source or venue or default_venue(), root_file) as sales:
-        with _open_source(venue, None) if source and venue else nullcontext(sales) as office:
+    with exit_on_error(), _open_logs(source or venue or default_venue(), root_file) as sales:
+        with _open_logs(venue, None) if source and venue else nullcontext(sales) as office:
             if office.views.root != sales.views.root:
                 raise LocalError(f"{source} and {venue} belong to different events")
             book = TraderBook.read(*{id(one): one for one in (sales, office)}.values())
@@ -278,16 +278,12 @@ def list_traders(source: Path | None, venue: Path | None, root_file: Path | None
             echo_lines(overview.lines())
 
 
-@contextmanager
-def _open_source(path: Path, root_file: Path | None) -> Iterator[Holdings]:
+def _open_logs(path: Path, root_file: Path | None) -> AbstractContextManager[Holdings]:
+    """Also accept an event directory."""
     if not path.exists():
         raise LocalError(f"{path} does not exist")
-    if path.is_file():
-        with open_verified_archive(ReportRequest(path, root_file, None)) as archive:
-            yield archive.holdings
-    else:
-        with open_holdings(path / MANAGER_DIRECTORY if (path / MANAGER_DIRECTORY).is_dir() else path) as holdings:
-            yield holdings
+    manager = path / MANAGER_DIRECTORY
+    return open_source(ReportRequest(manager if manager.is_dir() else path, root_file, None))
 
 
 @traders.command()

@@ -35,7 +35,7 @@ _TERM_TITLES: Final = {
     "deposits_less_returns": _("Deposits less returns"),
     "cash_and_card": _("Cash and card takings, already with the trader"),
     "deposits_charged": _("Deposits charged, passed on to the organiser"),
-    "deposits_returned": _("Deposits returned, borne by the organiser"),
+    "deposits_returned": _("Deposits returned, reimbursed by the organiser"),
     "top_ups": _("Top-ups taken for the organiser"),
     "payouts": _("Payouts made for the organiser"),
     "commission": _("Commission"),

@@ -13,7 +13,7 @@ import click
 from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_json
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
+from mesh.commands.report_source import ReportRequest, open_source, source_options
 from mesh.commands.sales_table import format_sales
 from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.csv_export import encode_csv
@@ -23,11 +23,9 @@ from mesh.core.text import display_width
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.register_logs import read_journals
 from mesh.shell.storage.stored_finality import read_scope
 from mesh.shell.system.files import write_new_file
-from mesh.views.night.holdings import Holdings
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import Scope, find_scope
 from mesh.views.register import z_report
@@ -103,18 +101,11 @@ def report(
 
 def _read(request: ReportRequest, name: str | None) -> tuple[RegisterJournals, Scope, Finality]:
     path, _, night = request
-
-    def from_holdings(holdings: Holdings) -> tuple[RegisterJournals, Scope, Finality]:
-        scope = find_scope(holdings.views, night)
-        logs = build_journals(JournalSource.of_holdings(str(path), holdings), name, _format_hour, scope)
-        return logs, scope, find_finality(holdings, scope.night)
-
-    if path.is_file():
-        with open_verified_archive(request) as archive:
-            return from_holdings(archive.holdings)
-    if Role.SETTLEMENT in read_device_certificates(path)[1].roles:
-        with open_holdings(path) as holdings:
-            return from_holdings(holdings)
+    if path.is_file() or Role.SETTLEMENT in read_device_certificates(path)[1].roles:
+        with open_source(request) as holdings:
+            scope = find_scope(holdings.views, night)
+            logs = build_journals(JournalSource.of_holdings(str(path), holdings), name, _format_hour, scope)
+            return logs, scope, find_finality(holdings, scope.night)
     scope, finality = read_scope(path, night)
     return read_journals(path, name, _format_hour, scope), scope, finality
 

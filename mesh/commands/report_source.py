@@ -16,6 +16,8 @@ from mesh.commands.output import exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import read_certificate
+from mesh.shell.service.night import open_holdings
+from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import CORRECTIONS, NightChoice
 
 if TYPE_CHECKING:
@@ -86,6 +88,17 @@ def _resolve_source(place: Path | None, directory: Path | None, root_file: Path 
     if root_file is not None:
         raise click.UsageError("--root applies only to an archive: a directory has its own copy of the certificate.")
     return path
+
+
+@contextmanager
+def open_source(request: ReportRequest) -> Iterator[Holdings]:
+    """Open the logs of an archive, after verifying it, or those of a directory."""
+    if request.path.is_file():
+        with open_verified_archive(request) as archive:
+            yield archive.holdings
+    else:
+        with open_holdings(request.path) as holdings:
+            yield holdings
 
 
 @contextmanager

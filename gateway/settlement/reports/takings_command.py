@@ -18,13 +18,12 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports import takings_report
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
+from mesh.commands.report_source import ReportRequest, open_source, source_options
 from mesh.commands.table import join_sections
 from mesh.core.csv_export import encode_csv
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.service.night import open_holdings
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.views.config.document import VenueConfig
@@ -122,16 +121,11 @@ def show_takings(
 @contextmanager
 def _open_source(request: ReportRequest) -> Iterator[_Source]:
     path = request.path
-    if path.is_file():
-        with open_verified_archive(request) as archive:
-            yield _Source.of_holdings(archive.holdings)
-        return
-    root, certificate = read_device_certificates(path)
-    if Role.SETTLEMENT not in certificate.roles:
-        with open_holdings(path) as holdings:
+    if path.is_file() or Role.SETTLEMENT not in read_device_certificates(path)[1].roles:
+        with open_source(request) as holdings:
             yield _Source.of_holdings(holdings)
         return
-    store = locate_ledger(path, root)
+    store = locate_ledger(path, read_device_certificates(path)[0])
     if (warning := store.warning()) is not None:
         click.echo(f"Note: {warning}", err=True)
     with store.read() as ledger:
