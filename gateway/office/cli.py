@@ -71,7 +71,7 @@ def office(
     host = interface or EVERY_INTERFACE
     network = NetworkSettings(Endpoint(host, 0), peers, mdns, None if interface is None else (interface,))
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
-    with exit_on_error(), closing(Office(_choose_directory(venue), network, joining, ROUTES.sources)) as state:
+    with exit_on_error(), closing(Office(_choose_directory(venue), network, joining)) as state:
         freeze_loaded_objects()
         trio.run(_serve_until_signal, state, port, announce)
 

@@ -5,21 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from datetime import datetime
+from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias, TypeVar
+from typing import TypeAlias
 
 from gateway.office.form_data import FormData
 from gateway.office.office import Office
 from gateway.office.progress import Progress
-from gateway.office.replica import Source
+from gateway.office.replica import Replica
 from gateway.office.wording import reword
+from mesh.commands.inspection import format_time
 from mesh.errors import LocalError
 from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.spreadsheets.workbook import is_workbook
 from mesh.web.templates import render_template
-
-_Value = TypeVar("_Value")
 
 
 class Page:
@@ -55,19 +54,19 @@ class Visit:
 
     office: Office
     query: Mapping[str, str]
-    synced_at: list[float | None] = field(default_factory=list)
-    """The last sync before each snapshot that the page is based on."""
+    shown: Replica | None = None
+    """The snapshot that the page is based on."""
 
     @property
     def venue(self) -> Path:
         return self.office.venue
 
     @contextmanager
-    def read(self, source: Source[_Value]) -> Iterator[_Value]:
+    def replica(self) -> Iterator[Replica]:
         """Borrow the latest snapshot. If there is none yet, the visitor gets a progress page instead."""
-        with self.office.loaders[source].read(self.office.changed_at) as snapshot:
-            self.synced_at.append(snapshot.synced_at)
-            yield snapshot.value
+        with self.office.loader.read(self.office.changed_at) as replica:
+            self.shown = replica
+            yield replica
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,11 +134,10 @@ class Action:
 
 @dataclass(slots=True)
 class Routes:
-    """Handlers by path, and the sources that they read."""
+    """Handlers by path."""
 
     pages: dict[str, PageHandler] = field(default_factory=dict)
     actions: dict[str, Action] = field(default_factory=dict)
-    sources: list[Source[Any]] = field(default_factory=list)
 
     def page(self, path: str) -> Callable[[PageHandler], PageHandler]:
         return lambda handler: self.pages.setdefault(path, handler)
@@ -151,7 +149,6 @@ class Routes:
     def include(self, other: Routes) -> None:
         self.pages |= other.pages
         self.actions |= other.actions
-        self.sources += other.sources
 
 
 def render(office: Office, template: str, context: Mapping[str, object]) -> str:
@@ -160,14 +157,7 @@ def render(office: Office, template: str, context: Mapping[str, object]) -> str:
     shared = {
         "config": config,
         "money": None if config is None else config.currency.format,
-        "clock": format_time,
+        "clock": partial(format_time, pattern="%Y-%m-%d %H:%M", zone=None),
         "reword": reword,
     }
     return render_template(__package__, template, **{**shared, **context})
-
-
-def format_time(unix_ms: float) -> str:
-    try:
-        return f"{datetime.fromtimestamp(unix_ms / 1000).astimezone():%Y-%m-%d %H:%M}"
-    except (OverflowError, ValueError, OSError):  # A device can sign any time.
-        return "invalid time"

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import trio
 
 from gateway.office.joining import JoinListener
-from gateway.office.replica import REPLICA, Loader, Source
+from gateway.office.replica import Loader
 from gateway.office.sync import POLL_S, BackgroundSync
 from mesh.commands.default_venue import is_venue
 from mesh.shell.join.server import JoinServerOptions
@@ -28,13 +28,11 @@ _STOP_S_MAX: Final = 10.0
 
 
 class Office:
-    def __init__(
-        self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, sources: Iterable[Source[Any]]
-    ) -> None:
+    def __init__(self, venue: Path, network: NetworkSettings, joining: JoinServerOptions) -> None:
         self.venue, self.network = venue, network
         self.sync = BackgroundSync(venue, network)
         self.joining = JoinListener(venue, joining)
-        self.loaders = {source: Loader(source, venue, self.sync) for source in (REPLICA, *sources)}
+        self.loader = Loader(venue, self.sync)
         self.changed_at = time.monotonic()
         """When a form last changed something. Pages never show an older snapshot."""
         self.is_open = False
@@ -53,13 +51,13 @@ class Office:
     @property
     def silent_bars(self) -> int:
         """The number of open bars without a recent update, whose latest sales may be missing from every page."""
-        replica = self.loaders[REPLICA].latest
+        replica = self.loader.latest
         return 0 if replica is None else sum(bar.state is DeviceState.SILENT for bar in replica.report.devices)
 
     @property
     def config(self) -> VenueConfig | None:
         """The configuration for headings and currency formats. It may lag, so base no decision on it."""
-        replica = self.loaders[REPLICA].latest
+        replica = self.loader.latest
         return None if replica is None else replica.config
 
     def open_if_created(self) -> None:
@@ -70,9 +68,8 @@ class Office:
             self._resources.enter_context(share_directory(self.venue / MANAGER_DIRECTORY))
             self._start_thread(trio.run, self._run_until_stopped, self.sync.run)
             self._start_thread(trio.run, self._run_until_stopped, self.joining.run)
-            for loader in self.loaders.values():
-                self._start_thread(loader.run)
-                self._resources.callback(loader.stop)
+            self._start_thread(self.loader.run)
+            self._resources.callback(self.loader.stop)
             self.is_open = True
 
     def close(self) -> None:

@@ -1,6 +1,7 @@
 """Snapshots of the office's replica for pages. They are read from the manager's files, without its lock.
 
 Reading a large event takes seconds, so it happens in the background, and pages use the previous snapshot meanwhile.
+One snapshot serves all pages, because each takes about 45 MB at 400,000 sales.
 """
 
 from __future__ import annotations
@@ -9,58 +10,49 @@ import gc
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from gateway.office.progress import Progress, describe_failure
+from gateway.office.sales_reader import Sales, SalesReader
 from gateway.office.sync import BackgroundSync
 from mesh.dashboard.feed import CPU_SHARE_MAX
 from mesh.errors import LocalError
 from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.venue import NoDocument
 from mesh.shell.service.night import open_night
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
+from mesh.shell.system.wal import truncate_wal, wal_bytes
 from mesh.views.config.document import VenueConfig
+from mesh.views.night.assemble import NightReporter
 from mesh.views.night.faults import StoredHoldings
 from mesh.views.night.report import NightReport
-
-_Value = TypeVar("_Value")
+from mesh.views.reports.top_up_search import TopUpIndex
 
 WAIT_S: Final = 0.5
 """How long a page waits for a newer snapshot."""
 AGE_S_MAX: Final = 5.0
 """Reports also change with time, such as when a bar falls silent."""
 IDLE_RELOAD_S: Final = 60.0
-
-
-@dataclass(frozen=True, slots=True)
-class Source(Generic[_Value]):
-    """Something slow to read. `open` takes the event directory and a callback for (done, total)."""
-
-    label: str
-    open: Callable[[Path, Callable[[int, int], None]], AbstractContextManager[_Value]]
+WAL_GROWTH_BYTES_MAX: Final = 64 * 2**20
+_LOADING: Final = "Reading the event"
 
 
 @dataclass(frozen=True, slots=True)
 class Replica:
     holdings: StoredHoldings
+    reporter: NightReporter
     report: NightReport
+    """That of the current night."""
     config: VenueConfig
-
-
-@contextmanager
-def _open_replica(venue: Path, on_progress: Callable[[int, int], None]) -> Iterator[Replica]:
-    with open_night(venue / MANAGER_DIRECTORY) as (holdings, report):
-        config = holdings.views.venue.document()
-        if config is None:
-            raise NoDocument(f"{venue} has no readable venue configuration: {holdings.views.venue.problem()}")
-        yield Replica(holdings, report, config)
-
-
-REPLICA: Final = Source("Reading the event", _open_replica)
+    sales: Sales | Progress
+    top_ups: TopUpIndex
+    synced_at: float | None
+    """The last sync before the snapshot."""
 
 
 class StillLoading(Exception):
@@ -69,15 +61,6 @@ class StillLoading(Exception):
     def __init__(self, progress: Progress) -> None:
         super().__init__(progress.label)
         self.progress = progress
-
-
-@dataclass(frozen=True, slots=True)
-class Snapshot(Generic[_Value]):
-    value: _Value
-    version: object
-    read_at: float
-    """The start of the read, on the monotonic clock."""
-    synced_at: float | None
 
 
 def store_version(venue: Path) -> object:
@@ -92,27 +75,24 @@ def store_version(venue: Path) -> object:
     return versions
 
 
-class Loader(Generic[_Value]):
-    """Keeps the latest snapshot of a source. :meth:`run` needs a thread of its own."""
+class Loader:
+    """Keeps the latest snapshot. :meth:`run` needs a thread of its own."""
 
-    def __init__(self, source: Source[_Value], venue: Path, sync: BackgroundSync) -> None:
-        self._source, self._venue, self._sync = source, venue, sync
+    def __init__(self, venue: Path, sync: BackgroundSync) -> None:
+        self._venue, self._sync, self._sales = venue, sync, SalesReader(venue)
+        self.latest: Replica | None = None
+        """Without borrowing it, use only its immutable parts."""
         self._changed, self._in_use = threading.Condition(), threading.RLock()
         self._resources = ExitStack()
-        self._snapshot: Snapshot[_Value] | None = None
-        self._progress = Progress(source.label)
+        self._version: object = None
         self._error: str | None = None
         self._attempted_at = -math.inf
         self._due_at = self._rested_at = 0.0
-        self._is_stopped = False
-
-    @property
-    def latest(self) -> _Value | None:
-        """The value without borrowing it. Use only its immutable parts."""
-        return None if self._snapshot is None else self._snapshot.value
+        self._is_stopped = self._is_released = False
+        self._wal_bytes_max = WAL_GROWTH_BYTES_MAX
 
     @contextmanager
-    def read(self, not_before: float) -> Iterator[Snapshot[_Value]]:
+    def read(self, not_before: float) -> Iterator[Replica]:
         """Lend the snapshot to one thread at a time. Raises :class:`StillLoading` if it predates `not_before`."""
         now = time.monotonic()
         with self._changed:
@@ -122,30 +102,30 @@ class Loader(Generic[_Value]):
                 if self._due_at < now + WAIT_S:
                     self._changed.wait_for(lambda: self._attempted_at >= now, WAIT_S)
             if self._attempted_at < not_before:
-                raise StillLoading(self._progress)
+                raise StillLoading(Progress(_LOADING))
             if self._error is not None:
                 raise LocalError(self._error)
         with self._in_use:
-            assert self._snapshot is not None
-            yield self._snapshot
+            if self.latest is None or self._is_released:
+                raise StillLoading(Progress(_LOADING))
+            yield self.latest
 
     def _is_current(self, now: float) -> bool:
-        snapshot = self._snapshot
-        if snapshot is None or now - snapshot.read_at > AGE_S_MAX:
-            return False
-        return snapshot.version == store_version(self._venue)
+        is_recent = self._error is None and now - self._attempted_at <= AGE_S_MAX
+        return is_recent and self._version == store_version(self._venue)
 
     def run(self) -> None:
         while self._wait_until_due():
             started, cpu_s, error = time.monotonic(), time.thread_time(), None
             try:
-                self._load(started)
+                self._load()
             except Exception as failure:  # noqa: BLE001  # Visitors must learn of every failure, including a bug.
                 error = describe_failure(failure)
             with self._changed:
                 self._attempted_at, self._error = started, error
                 self._rested_at = started + (time.thread_time() - cpu_s) / CPU_SHARE_MAX
-                self._due_at = max(self._due_at, self._rested_at)
+                is_indexing = error is None and self.latest is not None and isinstance(self.latest.sales, Progress)
+                self._due_at = started if is_indexing else max(self._due_at, self._rested_at)
                 self._changed.notify_all()
         with self._in_use:
             self._resources.close()
@@ -162,11 +142,25 @@ class Loader(Generic[_Value]):
             self._due_at = time.monotonic() + IDLE_RELOAD_S
             return not self._is_stopped
 
-    def _load(self, started: float) -> None:
-        self._progress = Progress(self._source.label)
+    def _load(self) -> None:
+        self._limit_wal()
         synced_at, version = self._sync.synced_at, store_version(self._venue)
-        resources = ExitStack()
-        value = resources.enter_context(self._source.open(self._venue, self._progress.update))
-        with self._in_use, self._resources:
-            self._snapshot, self._resources = Snapshot(value, version, started, synced_at), resources
+        with ExitStack() as resources:
+            holdings, reporter = resources.enter_context(open_night(self._venue / MANAGER_DIRECTORY))
+            if (config := holdings.views.venue.document()) is None:
+                raise NoDocument(f"{self._venue} has no readable venue configuration: {holdings.views.venue.problem()}")
+            sales = self._sales.read(holdings, reporter.money.unposted)
+            replica = Replica(holdings, reporter, reporter.report(), config, sales, self._sales.top_ups, synced_at)
+            with self._in_use, self._resources:
+                self.latest, self._version, self._resources = replica, version, resources.pop_all()
+                self._is_released = False
         gc.collect()  # The views contain cycles, and would otherwise stay in memory.
+
+    def _limit_wal(self) -> None:
+        """SQLite cannot reuse a write-ahead log while snapshots overlap, so leave a gap once it has grown too much."""
+        checkpoint = self._venue / MANAGER_DIRECTORY / CHECKPOINT_FILE
+        if wal_bytes(checkpoint) > self._wal_bytes_max:
+            with self._in_use, self._resources:
+                self._is_released = True
+            truncate_wal(checkpoint)
+            self._wal_bytes_max = wal_bytes(checkpoint) + WAL_GROWTH_BYTES_MAX  # Another reader may have prevented it.

@@ -23,7 +23,7 @@ from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
 from gateway.office.jobs import Failed, Job, Jobs, Preview
 from gateway.office.office import Office
 from gateway.office.progress import describe_failure
-from gateway.office.replica import REPLICA, StillLoading
+from gateway.office.replica import StillLoading
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, WORKBOOK_BYTES_MAX
 from mesh.shell.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
@@ -156,7 +156,7 @@ class OfficeServer:
             if request.path not in self._routes.pages:
                 return self._refuse(HTTPStatus.NOT_FOUND, "there is no such page")
             if self._office.is_open and self._office.config is None:
-                with visit.read(REPLICA):
+                with visit.replica():
                     pass  # Templates need the currency.
             result = self._routes.pages[request.path](visit)
             return _download(result) if isinstance(result, Download) else self._render(result, request, visit)
@@ -169,7 +169,7 @@ class OfficeServer:
     def _render(self, page: Page, request: Request, visit: Visit, here: str | None = None) -> Response:
         office, job = self._office, self._jobs.get(request.query.get("job", ""))
         query = urlencode({name: value for name, value in request.query.items() if name != "job"})
-        synced_at = min(visit.synced_at or [office.sync.synced_at], key=lambda unix_s: unix_s or 0)
+        synced_at = office.sync.synced_at if visit.shown is None else visit.shown.synced_at
         frame = {
             "here": here or request.path + (f"?{query}" if query else ""),
             "form_token": self._access.new_form_token,

@@ -13,7 +13,7 @@ from gateway.settlement.reports.takings_report import takings_fields
 from gateway.settlement_api import OfferedBatch
 from mesh.core.currency import Currency
 from mesh.views.monitoring.money_at_risk import sum_money_at_risk
-from mesh.views.night.money import money_section
+from mesh.views.night.money import EventMoney
 from mesh.views.night.report import ScopeKind
 from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
 from mesh.views.night.wording import Wording
@@ -96,7 +96,7 @@ def test_takings_on_a_device_equal_the_ledgers(new_ledger, seed):
 def test_nights_add_up_to_the_event_wherever_they_divide_a_log(new_ledger, seed):
     _, takings, held = play(new_ledger, seed)
     nights, wording = split_at_random(held, Random(seed)), Wording(Currency("EUR", 2), 0)
-    parts = [money_section(held, nights, night.number, (), wording, night_only=True) for night in nights]
+    parts = [EventMoney(held, nights, (), wording).section(night.number, night_only=True) for night in nights]
     assert amounts_in([(part.places, part.devices) for part in parts], but="on_wristbands_minor") == amounts_in(
         [(held.money().places, held.money().devices)], but="on_wristbands_minor"
     )

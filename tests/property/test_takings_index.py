@@ -34,7 +34,7 @@ def hold(evening, logs, revocations=()):
 def updated(directory, held, nights=None):
     """Each call starts from the files, as after a restart."""
     index, unposted = TakingsIndex(directory), examine_wristbands(held, TapReader(held)).unposted
-    index.update(held, unposted, NightIndex(nights or find_nights(held.views)), lambda done, total: None)
+    list(index.update_in_steps(held, unposted, NightIndex(nights or find_nights(held.views))))
     return index
 
 

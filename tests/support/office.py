@@ -10,7 +10,6 @@ import trio
 
 from gateway.office.cli import serve_office
 from gateway.office.office import Office
-from gateway.office.pages import ROUTES
 from mesh.shell.join.server import JoinServerOptions
 from mesh.shell.net.network import Endpoint, NetworkSettings
 
@@ -105,7 +104,7 @@ def running_office(venue, peers=()):
             handles.extend((address, trio.lowlevel.current_trio_token(), nursery.cancel_scope))
             started.set()
 
-    with closing(Office(venue, network, joining, ROUTES.sources)) as office:
+    with closing(Office(venue, network, joining)) as office:
         thread = threading.Thread(target=trio.run, args=(serve, office), daemon=True)
         thread.start()
         assert started.wait(WAIT_S_MAX)

@@ -9,8 +9,7 @@ from urllib.parse import urlencode
 import trio
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
-from gateway.office.pages.sales import top_ups_of
-from gateway.office.replica import REPLICA
+from gateway.office.replica import Replica
 from mesh.commands.cases_find import search_top_ups
 from mesh.commands.cases_json import Fields, cases_document, history_document, tap_fields
 from mesh.commands.cases_text import decision_lines, describe_operation, top_up_note
@@ -21,7 +20,6 @@ from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.cases import plan_decision, record_decision
 from mesh.shell.service.cases import stored_cases
 from mesh.shell.service.night import open_holdings
-from mesh.views.night.holdings import Holdings
 from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.views.wristbands.cases import (
     CaseSource,
@@ -45,38 +43,37 @@ routes = Routes()
 def wristbands(visit: Visit) -> Page:
     query = {name: visit.query.get(name, "").strip() for name in _SEARCH_FIELDS}
     found, problem = {"history": None, "top_ups": None, "has_more": False}, ""
-    with visit.read(REPLICA) as replica:
-        holdings = replica.holdings
-        tills = sorted({device.name for device in holdings.views.devices.all() if Role.TILL in device.roles})
+    with visit.replica() as replica:
+        tills = sorted({device.name for device in replica.holdings.views.devices.all() if Role.TILL in device.roles})
         try:
-            found |= _search(visit.venue, holdings, **query)
+            found |= _search(visit.venue, replica, **query)
         except LocalError as error:
             problem = str(error)
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES, "problem": problem}
     return Page("wristbands.html", **context, **found, **_WORDING)
 
 
-def _search(venue: Path, holdings: Holdings, *, number: str, till: str, amount: str, at: str) -> Fields:
+def _search(venue: Path, replica: Replica, *, number: str, till: str, amount: str, at: str) -> Fields:
     if number:
         if sum(map(str.isalnum, number)) < DIGITS:
             raise LocalError(f"a wristband number has {DIGITS} characters, such as 3f9a-77c2. Or search by a top-up")
-        source = stored_cases(venue / MANAGER_DIRECTORY, holdings)
+        source = stored_cases(venue / MANAGER_DIRECTORY, replica.holdings)
         return {"history": history_document(source, select_wristband(source, number))}
     if not (till or amount or at):
         return {}
     query = TopUpQuery(till or None, at=parse_moment(at, "the time") if at else None)
-    return search_top_ups(holdings, query, amount or None, MATCHES_SHOWN, top_ups_of(venue))
+    return search_top_ups(replica.holdings, query, amount or None, MATCHES_SHOWN, replica.top_ups)
 
 
 @routes.page("/cases")
 def cases(visit: Visit) -> Page:
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         return Page("cases.html", cases=replica.report.cases)
 
 
 @routes.page("/cases/show")
 def show_case(visit: Visit) -> Page:
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
         document = cases_document(source, _cases_named(source, visit.query.get("case", "")))
     return Page("case.html", cases=document["cases"], **_WORDING)
@@ -85,7 +82,7 @@ def show_case(visit: Visit) -> Page:
 @routes.page("/cases/proof")
 def download_proof(visit: Visit) -> Download:
     name = visit.query.get("case", "")
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
         case = select_case(name, _cases_named(source, name))
         return Download(f"case-{case.id}.cbor", "application/cbor", prove_case(case, source.root).data)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import replace
-from functools import lru_cache, partial
+from collections.abc import Awaitable, Callable
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
@@ -14,23 +13,22 @@ import trio
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
 from gateway.office.pages.overview import render_remedy
-from gateway.office.replica import REPLICA
 from mesh.commands.night_text import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.entries.night_mark import SignOffType
-from mesh.errors import LocalError, TapmeshError
+from mesh.errors import LocalError
 from mesh.limits import NIGHTS_MAX
-from mesh.shell.archive.archive import missing_lines, read_stated_figures
+from mesh.shell.archive.archive import missing_lines
 from mesh.shell.devices.device import Device
 from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.manager import open_manager
 from mesh.shell.office.sign_off import check_reason, end_event, resume_event, sign_off
 from mesh.shell.service.night import open_holdings
-from mesh.shell.service.night_archive import archive_night
+from mesh.shell.service.night_archive import archive_night, archived_figures
 from mesh.shell.service.night_end import end_night
 from mesh.shell.service.notice_text import unix_ms
 from mesh.views.night.assemble import night_report
 from mesh.views.night.nights import find_nights
-from mesh.views.night.report import EarlierNight, NightFigures
+from mesh.views.night.report import Severity
 from mesh.web.markup import render
 
 _Result = TypeVar("_Result")
@@ -52,43 +50,27 @@ def parse_night(text: str) -> int:
 
 @routes.page("/closing")
 def closing(visit: Visit) -> Page:
-    with visit.read(REPLICA) as replica:
-        views, report = replica.holdings.views, replica.report
-        number = parse_night(visit.query.get("night") or str(report.night))
-        if EarlierNight(number, is_complete=True) in report.earlier_nights:  # Nothing is missing, so save the work.
-            report = replace(report, night=number, is_complete=True, verdict="", devices=(), problems=())
-        elif number != report.night:
-            report = night_report(replica.holdings, report.unix_ms, night=number)
+    with visit.replica() as replica:
+        views, current = replica.holdings.views, replica.report
+        number = parse_night(visit.query.get("night") or str(current.night))
+        report = current if number == current.night else replica.reporter.report(number)
+        warnings = [problem for problem in report.problems if problem.severity is Severity.WARNING]
         query = visit.query.get("device", "")
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
-        archives = list_exports(visit.venue, _ARCHIVES)
         return Page(
             "closing.html",
             report=report,
-            is_current=number == replica.report.night,
+            overview_warnings=[problem for problem in warnings if problem in current.problems],
+            night_warnings=[problem for problem in warnings if problem not in current.problems],
             selected={str(device.serial) for device in named},
-            archived={night.number for night in find_nights(views) if night.is_ended},
+            ended={night.number for night in find_nights(views) if night.is_ended},
             last_night=views.closes.last_night(),
-            archives=archives,
-            outdated=_outdated_nights(report.nights, archives),
+            archives=list_exports(visit.venue, _ARCHIVES),
+            archived=archived_figures(visit.venue / MANAGER_DIRECTORY),
             remedy=lambda text: render(render_remedy(text)),
             state_labels=STATE_LABELS,
             place_labels=PLACE_LABELS,
         )
-
-
-def _outdated_nights(nights: Iterable[NightFigures], archives: Iterable[Path]) -> set[int]:
-    """Return the nights whose figures are in none of their archives, such as after a late bar has synced."""
-    stated = {figures for path in archives if (figures := _archived_figures(path, path.stat().st_mtime_ns))}
-    return {figures.night for figures in stated} - {night.night for night in nights if night in stated}
-
-
-@lru_cache
-def _archived_figures(path: Path, modified_ns: int) -> NightFigures | None:
-    try:
-        return read_stated_figures(path)
-    except TapmeshError:
-        return None
 
 
 @routes.action("/closing/sign-off", "Recording the decision")

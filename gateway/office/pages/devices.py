@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.replica import REPLICA, Replica
+from gateway.office.replica import Replica
 from mesh.commands.keys_text import warning_lines
 from mesh.commands.publish import office_command
 from mesh.commands.revoke_text import preview_lines
@@ -64,7 +64,7 @@ class DeviceRow:
 @routes.page("/devices")
 def devices(visit: Visit) -> Page:
     authority = open_authority(visit.venue / AUTHORITY_DIRECTORY)
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         rows, zones = _device_rows(authority, replica), {zone: zone for zone in replica.config.zones}
     roles = {role.value: label for role, label in ROLES.items()}
     waiting, joining = unused_codes(authority), visit.office.joining

@@ -10,7 +10,6 @@ import trio
 
 from gateway.office.confirmations import list_versions
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.replica import REPLICA
 from mesh.commands.catalogue import product_row
 from mesh.commands.list_import import ImportDialogue
 from mesh.commands.office_warnings import chip_amount_lines
@@ -44,7 +43,7 @@ class _Notes(ImportDialogue):
 @routes.page("/lists")
 def lists(visit: Visit) -> Page:
     devices = open_authority(visit.venue / AUTHORITY_DIRECTORY).active_devices()
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         views = replica.holdings.views
         office = OfficeState(
             visit.venue, views, replica.holdings.quotas.usage(replica.holdings.certificate, Lane.CONTROL)

@@ -8,7 +8,6 @@ from typing import Final
 from urllib.parse import urlencode
 
 from gateway.office.handlers import Page, Routes, Visit
-from gateway.office.replica import REPLICA
 from mesh.dashboard.page import render_page
 from mesh.web.markup import Content, tag
 
@@ -25,7 +24,7 @@ routes = Routes()
 
 @routes.page("/")
 def overview(visit: Visit) -> Page:
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         return Page("overview.html", dashboard=render_page(replica.report, render_remedy))
 
 

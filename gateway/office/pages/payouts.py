@@ -12,7 +12,6 @@ from typing import Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
-from gateway.office.replica import REPLICA
 from gateway.payouts import reports
 from gateway.payouts.connections import connect_office
 from gateway.upstreams.settlement import SettlementAddress, parse_upstream
@@ -73,7 +72,7 @@ def _office(form: Submission, ledger: SettlementAddress | None = None) -> Direct
 
 @routes.page("/payouts")
 def payouts(visit: Visit) -> Page:
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         runs = [reports.run_fields(run) | {"name": run.name} for run in find_runs(replica.holdings.views)]
         context = {"report": replica.report, "has_ended": replica.holdings.views.closes.last_night() is not None}
     files = list_exports(visit.venue, _BANK_FILES)

@@ -12,7 +12,6 @@ import trio
 from gateway.guest_page.settings import Organiser, make_settings
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.devices import key_warnings
-from gateway.office.replica import REPLICA
 from mesh.commands.exposure import estimate_exposure
 from mesh.commands.keys_text import describe_setting, waiting_lines
 from mesh.commands.limits import limit_settings, parse_limit_changes
@@ -55,7 +54,7 @@ class Exposure:
 
 @routes.page("/settings")
 def settings(visit: Visit) -> Page:
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         config = replica.config
     keys = KeySettings.of(config)
     return Page(

@@ -13,7 +13,6 @@ from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import parse_night
 from gateway.office.pages.exports import export_directory, list_exports
 from gateway.office.pages.payouts import parse_day, today
-from gateway.office.replica import REPLICA
 from gateway.traders import actions, drafts, text
 from gateway.traders.bar_nights import BarNightReader
 from gateway.traders.book import TraderBook, payment_id
@@ -43,7 +42,7 @@ def _at_office(form: Submission, work: Callable[[TraderOffice], Awaitable[_Resul
 
 @routes.page("/traders")
 def traders(visit: Visit) -> Page:
-    with visit.read(REPLICA) as replica:
+    with visit.replica() as replica:
         book, nights = TraderBook.read(replica.holdings), replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
     labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)

@@ -11,7 +11,7 @@ import hashlib
 import time
 import zlib
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain
@@ -177,21 +177,24 @@ class TakingsIndex:
         self._directory = directory
         self._registers: dict[int, tuple[DeviceCertificate, _Totals]] = {}
 
-    def update(
-        self, holdings: Holdings, unposted: _Unposted, nights: NightIndex, on_progress: Callable[[int, int], None]
-    ) -> None:
-        """Catch up with a snapshot. `on_progress` gets the number of registers that are done, and of all."""
-        reader, views, updated = _Reader(holdings, unposted, nights), holdings.views, {}
+    def update_in_steps(self, holdings: Holdings, unposted: _Unposted, nights: NightIndex) -> Iterator[tuple[int, int]]:
+        """Catch up with a snapshot. Before each register, yield the number that are done, and of all.
+
+        If the caller stops early, the work is kept, but the figures are incomplete until a later update has ended.
+        """
+        reader, views = _Reader(holdings, unposted, nights), holdings.views
         registers = [one for one in views.devices.all() if one.roles & SELLING and views.closes.money_logs(one.serial)]
+        self._registers = {
+            one.serial: self._registers[one.serial] for one in registers if one.serial in self._registers
+        }
         for done, register in enumerate(registers):
-            on_progress(done, len(registers))
+            yield done, len(registers)
             serial = register.serial
             known = self._registers[serial][1] if serial in self._registers else self._load(serial)
             logs = [log.log_id for log in money_logs_by_id(views.closes.money_logs(serial), holdings.geneses)]
             if (totals := reader.update(logs, known)) is not known:
                 self._save(serial, totals)
-            updated[serial] = register, totals
-        self._registers = updated
+            self._registers[serial] = register, totals
 
     def report(self, night: int | None, name_of: ProductNameLookup) -> TakingsReport:
         """Return the takings of a night, or of the event for None, without shifts. Do not modify the result."""

@@ -25,7 +25,7 @@ from mesh.shell.system.files import require_absent
 from mesh.views.night.assemble import night_report
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus
-from mesh.views.night.report import NightFigures, NightReport, Severity
+from mesh.views.night.report import NightReport, Severity
 from mesh.views.night.scope import NoSuchNight
 
 SIGNING_ROLES: Final = frozenset({Role.GATEWAY, Role.MANAGER, Role.SETTLEMENT})
@@ -179,16 +179,6 @@ def read_stated_root(path: Path) -> VenueRoot:
             return parse_venue_root(bytes.fromhex(stated))
         except (PeerError, TypeError, ValueError) as error:
             raise BadArchive("its manifest has no valid 'root'") from error
-
-
-def read_stated_figures(path: Path) -> NightFigures:
-    """Return the figures that an archive states for its night, without verifying them."""
-    with _naming_the_file(path), open_unauthenticated_zip(path) as archive:
-        report = _read_json(archive, REPORT)
-        try:
-            return NightFigures(**report["nights"][report["night"] - 1])
-        except (LookupError, TypeError) as error:
-            raise BadArchive(f"its {REPORT} has no figures for its night") from error
 
 
 @contextmanager

@@ -15,7 +15,7 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-from mesh.views.night.assemble import night_report
+from mesh.views.night.assemble import NightReporter
 from mesh.views.night.faults import LocalState, StoredHoldings
 from mesh.views.night.report import NightReport
 from mesh.views.night.scope import NightChoice
@@ -48,16 +48,16 @@ def live_status(directory: Path) -> dict[str, Any] | None:
 
 def read_night(directory: Path, night: NightChoice | None = None) -> NightReport:
     """Report on a night with its own figures, or by default on the current one with those of the whole event."""
-    with open_night(directory, night) as (_, report):
-        return report
+    with open_night(directory) as (_, reporter):
+        return reporter.report(night, night_only=night is not None)
 
 
 @contextmanager
-def open_night(directory: Path, night: NightChoice | None = None) -> Iterator[tuple[StoredHoldings, NightReport]]:
-    """Like :func:`read_night`, but also keep the logs open that the report is based on."""
+def open_night(directory: Path) -> Iterator[tuple[StoredHoldings, NightReporter]]:
+    """Keep a device's logs open, for reports on any of their nights."""
     now_ms, live = time.time_ns() // 1_000_000, live_status(directory)
     with open_holdings(directory) as holdings:
         # A running program measures the space that it may use itself.
         disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
         local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk)
-        yield holdings, night_report(holdings, now_ms, live, night, local=local, night_only=night is not None)
+        yield holdings, NightReporter(holdings, now_ms, live, local)

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Final
 
+from mesh.core.kinds import Role
 from mesh.shell.archive.archive import CheckedArchive, Progress, write_archive
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.night import live_status
 from mesh.shell.service.notice_text import unix_ms
+from mesh.shell.system.files import replace_advisory_file
 from mesh.views.night.assemble import night_report
 from mesh.views.night.division import Night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
-from mesh.views.night.report import NightReport
+from mesh.views.night.report import NightFigures, NightReport
+
+ARCHIVED_FILE: Final = "archived-nights.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,4 +60,15 @@ def archive_night(
         live=live,
         on_progress=on_progress,
     )
+    if Role.MANAGER in holdings.certificate.roles:
+        archived = archived_figures(directory) | {night.number: report.nights[night.number - 1]}
+        replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(list(map(asdict, archived.values()))).encode())
     return ArchivedNight(path, night, checked, report, live is not None)
+
+
+def archived_figures(directory: Path) -> dict[int, NightFigures]:
+    """Return the figures in a manager's newest archive of each night. The record is advisory, and may be missing."""
+    try:
+        return {one["night"]: NightFigures(**one) for one in json.loads((directory / ARCHIVED_FILE).read_bytes())}
+    except (OSError, ValueError, LookupError, TypeError):
+        return {}

@@ -1,4 +1,4 @@
-"""The checkpoint of SQLite's write-ahead log (WAL) at startup.
+"""The checkpoint of SQLite's write-ahead log (WAL), mainly at startup.
 
 After a failed commit, the WAL may have pages that are visible but were never synced. A truncating checkpoint makes them
 durable. A concurrent reader blocks the checkpoint; that only causes a warning, because losing data would take both a
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -38,6 +38,20 @@ def try_checkpoint_wal(db: apsw.Connection, busy_timeout_ms: int) -> None:
     db.set_busy_timeout(0)
     db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     db.set_busy_timeout(busy_timeout_ms)
+
+
+def truncate_wal(path: Path) -> None:
+    """Empty the WAL of a file that can be rebuilt, unless another connection is in a transaction."""
+    with suppress(apsw.Error), closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)) as db:
+        try_checkpoint_wal(db, 0)
+
+
+def wal_bytes(path: Path) -> int:
+    """Return the size of a database's WAL, or 0 if it has none."""
+    try:
+        return path.with_name(f"{path.name}-wal").stat().st_size
+    except FileNotFoundError:
+        return 0
 
 
 def _find_readers(path: Path) -> Iterator[str]:

@@ -60,51 +60,47 @@ class _Amounts:
     unsettled_missing_minor: int
 
 
-def money_section(
-    holdings: Holdings,
-    nights: Sequence[Night],
-    number: int,
-    cases: Sequence[Case],
-    wording: Wording,
-    *,
-    night_only: bool = False,
-) -> MoneySection:
-    """Compute the amounts for night `number` of `nights`. All stored money entries must have been folded.
+class EventMoney:
+    """Reads every wristband and register once, for the sections of any night. All money must have been folded."""
 
-    With `night_only`, the sales and top-ups of other nights are left out.
-    """
-    reader, index = TapReader(holdings), NightIndex(nights)
-    wristbands = examine_wristbands(holdings, reader)
-    registers = read_registers(holdings, wristbands.unposted, index)
-    logs = {log.log_id: log for of_register in registers.values() for log in of_register}
-    missing = find_missing_money(holdings, reader, wristbands.with_gaps, logs)
-    stored = [part for log in logs.values() for part in log.nights]
-    amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
-    if night_only:
-        amounts = _restrict(amounts, index, number)
-    shifts = (shift for of_register in registers.values() for shift in drawer_shifts(holdings, of_register, index))
-    drawers = drawers_of_night(shifts, number)
-    closed = {str(part.device.serial) for part in nights[number - 1].devices if part.close is not None}
-    losses = list_losses(holdings, wristbands.losses)
-    places = _places(holdings, amounts, wristbands.balance_minor)
-    return MoneySection(
-        devices=_money_by_device(holdings, amounts),
-        places=places,
-        totals=replace(
-            _totals(_sum_stored(amounts.stored), places, losses, cases),
-            bank_payouts_minor=wristbands.bank_payouts_minor,
-            donations_minor=wristbands.donations_minor,
-        ),
-        drawers=tuple(drawers),
-        losses=tuple(shorten_losses(losses)),
-        problems=(
-            *drawer_problems(drawers, closed, wording),
-            *loss_problems(losses, cases, wording),
-            *_unattributed_problems(holdings, missing, wording),
-        ),
-        doubted=doubted_devices(missing, index),
-        nights=tuple(_night_figures(night, stored) for night in nights),
-    )
+    def __init__(self, holdings: Holdings, nights: Sequence[Night], cases: Sequence[Case], wording: Wording) -> None:
+        self._holdings, self._nights, self._cases, self._wording = holdings, nights, cases, wording
+        reader, index = TapReader(holdings), NightIndex(nights)
+        self._index, self._wristbands = index, examine_wristbands(holdings, reader)
+        self.unposted = self._wristbands.unposted
+        registers = read_registers(holdings, self.unposted, index)
+        logs = {log.log_id: log for of_register in registers.values() for log in of_register}
+        missing = find_missing_money(holdings, reader, self._wristbands.with_gaps, logs)
+        stored = [part for log in logs.values() for part in log.nights]
+        self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
+        self._shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
+        self._losses = list_losses(holdings, self._wristbands.losses)
+
+    def section(self, number: int, *, night_only: bool = False) -> MoneySection:
+        """Return the amounts for a night. With `night_only`, the sales and top-ups of other nights are left out."""
+        holdings, wording, wristbands, event = self._holdings, self._wording, self._wristbands, self._amounts
+        amounts = _restrict(event, self._index, number) if night_only else event
+        drawers = drawers_of_night(self._shifts, number)
+        closed = {str(part.device.serial) for part in self._nights[number - 1].devices if part.close is not None}
+        places = _places(holdings, amounts, wristbands.balance_minor)
+        return MoneySection(
+            devices=_money_by_device(holdings, amounts),
+            places=places,
+            totals=replace(
+                _totals(_sum_stored(amounts.stored), places, self._losses, self._cases),
+                bank_payouts_minor=wristbands.bank_payouts_minor,
+                donations_minor=wristbands.donations_minor,
+            ),
+            drawers=tuple(drawers),
+            losses=tuple(shorten_losses(self._losses)),
+            problems=(
+                *drawer_problems(drawers, closed, wording),
+                *loss_problems(self._losses, self._cases, wording),
+                *_unattributed_problems(holdings, event.missing, wording),
+            ),
+            doubted=doubted_devices(event.missing, self._index),
+            nights=tuple(_night_figures(night, event.stored) for night in self._nights),
+        )
 
 
 def _restrict(amounts: _Amounts, index: NightIndex, number: int) -> _Amounts:

@@ -8,7 +8,7 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
 from mesh.views.device_views import DeviceViews
-from mesh.views.night.money import money_section
+from mesh.views.night.money import EventMoney
 from mesh.views.night.nights import find_nights
 from mesh.views.night.wording import Wording
 from tests.support.devices.saved_tables import save
@@ -55,7 +55,7 @@ class HeldLogs:
 
     def money(self, night=None, cases=()):
         nights = find_nights(self.views)
-        return money_section(self, nights, night or len(nights), cases, Wording(Currency("EUR", 2), 0))
+        return EventMoney(self, nights, cases, Wording(Currency("EUR", 2), 0)).section(night or len(nights))
 
 
 def acknowledgements(venue, *heads):

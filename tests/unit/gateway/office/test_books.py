@@ -6,11 +6,13 @@ from contextlib import contextmanager
 
 import pytest
 
+from gateway.office import sales_reader
 from gateway.office.charts import chart_by_hour
 from gateway.office.pages import payouts
 from mesh.core.kinds import Kind
 from mesh.entries.till import TillAction, TillBody
 from mesh.shell.office.payouts import DirectoryOffice
+from mesh.shell.service.night_archive import ARCHIVED_FILE
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
@@ -54,7 +56,8 @@ def download(browser, page, name):
     return browser.get(next(link for link in page.links if name in link)).body
 
 
-def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path):
+def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatch):
+    monkeypatch.setattr(sales_reader, "TURN_CPU_S", 0)  # One register for each snapshot.
     with office_of(event) as browser:
         for night, sold, owed in (("", "21.70", "17.35"), ("1", "17.35", "13.00"), ("2", "4.35", "4.35")):
             page = browser.get(f"/sales?night={night}")
@@ -129,6 +132,8 @@ def test_night_is_written_off_archived_and_ended(event, tmp_path):
         assert waiting == [bar["serial"] for bar in report["devices"] if not bar["is_complete"]]
         page = browser.confirm(browser.submit(page, "/closing/sign-off", device=waiting, reason="gone"))
         assert "Night 1: complete" in page.text and command_json(event, "night", "--night", "1")["is_complete"]
+        problems = command_json(event, "night", "--night", "1")["problems"]
+        assert next(one["text"] for one in problems if one["code"] == "later_sales") in page.text
         page = browser.confirm(browser.submit(page, "/closing/archive"))
         assert "Night 1 Archived 17.35 200.00" in page.text
         (tmp_path / "night.zip").write_bytes(download(browser, page, "night-1.zip"))
@@ -150,6 +155,19 @@ def test_late_sale_marks_the_archive_as_outdated(event):
     with office_of(event) as browser:
         assert "Archive is out of date 21.70" in browser.get("/closing").text
         assert "Night 1 Archived 21.70" in archive(browser)
+
+
+@pytest.mark.full
+def test_archive_made_by_the_command_is_checked_and_one_without_a_record_is_not(event, tmp_path):
+    manager = event.home / "manager"
+    with office_of(event) as browser:
+        tapmesh("night", "close", manager, "--night", "1", "--incomplete", "--out", tmp_path / "night.zip")
+        browser.wait_for("/closing", "Night 1 Archived 17.35")
+    event.bars[0].order(CASH, FRIES)
+    with office_of(event) as browser:
+        assert "Night 1 Archive is out of date 21.70" in browser.get("/closing").text
+        (manager / ARCHIVED_FILE).unlink()
+        assert "Night 1 Archived elsewhere, not checked 21.70" in browser.get("/closing").text
 
 
 @pytest.mark.full

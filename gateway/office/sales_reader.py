@@ -1,0 +1,79 @@
+"""The sales in a snapshot of the replica, from indexes that outlive the snapshots."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from gateway.office.progress import Progress
+from gateway.settlement.accounting.takings import TakingsReport
+from gateway.settlement.reports.takings_index import TakingsIndex
+from mesh.core.currency import Currency
+from mesh.errors import LocalError
+from mesh.payouts.planning import event_config
+from mesh.views.night.drawers import drawer_shifts, drawers_of_night
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.nights import find_nights
+from mesh.views.night.provisional import Finality, find_finality
+from mesh.views.night.registers import read_registers
+from mesh.views.night.report import Drawer
+from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
+from mesh.views.register.sales import ProductNameLookup, product_names
+from mesh.views.reports.top_up_search import TopUpIndex
+
+CACHE_DIRECTORY: Final = "sales-cache"
+TURN_CPU_S: Final = 5.0
+"""Indexing a large event takes a minute. It is spread over several snapshots, so that other pages stay current."""
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    scope: Scope
+    finality: Finality
+    drawers: Sequence[Drawer]
+
+
+@dataclass(frozen=True, slots=True)
+class Sales:
+    currency: Currency
+    index: TakingsIndex
+    name_of: ProductNameLookup
+    periods: Mapping[str, Period]
+    """By the value of the query parameter `night`, which is empty for the whole event."""
+
+    def select(self, night: str) -> tuple[Period, TakingsReport]:
+        if (period := self.periods.get(night)) is None:
+            raise LocalError(f"night {night!r} has not begun, or its entries have not synced")
+        return period, self.index.report(period.scope.night, self.name_of)
+
+
+class SalesReader:
+    def __init__(self, venue: Path) -> None:
+        self.top_ups = TopUpIndex()
+        self._index = TakingsIndex(venue / CACHE_DIRECTORY)
+        self._resume_at = 0
+
+    def read(self, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> Sales | Progress:
+        """Return the sales, or the progress so far if indexing has to continue with the next snapshot."""
+        views, nights = holdings.views, find_nights(holdings.views)
+        night_index, deadline = NightIndex(nights), math.inf
+        self.top_ups.update(holdings)
+        for done, total in self._index.update_in_steps(holdings, unposted, night_index):
+            if time.thread_time() >= deadline:
+                self._resume_at = done
+                return Progress("Reading the sales", done, total)
+            if done == self._resume_at:  # Each turn gets further, however long it takes to return to this register.
+                deadline = time.thread_time() + TURN_CPU_S
+        self._resume_at = 0
+        registers = read_registers(holdings, unposted, night_index).values()
+        shifts = [shift for logs in registers for shift in drawer_shifts(holdings, logs, night_index)]
+        periods = {"": Period(WHOLE_EVENT, find_finality(holdings), [shift.drawer for shift in shifts])}
+        for night in nights:
+            scope, finality = Scope(scope_kind(night), night.number), find_finality(holdings, night.number)
+            periods[str(night.number)] = Period(scope, finality, drawers_of_night(shifts, night.number))
+        return Sales(event_config(views).currency, copy(self._index), product_names(views.catalogue.known()), periods)
