@@ -17,6 +17,7 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Output
+from reader.program.requirements import require_screen_for_tablets
 
 SCREEN_PORT: Final = 7480
 PULLS: Final = 2
@@ -94,8 +95,7 @@ def run(  # noqa: PLR0913 - one for each option
         from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
         from reader.program.run import run_reader  # noqa: PLC0415
 
-    if tablets is not None and screen_port is None:
-        raise click.UsageError("--tablets needs --screen: tablets are paired on the bar's own screen")
+    require_screen_for_tablets(tablets, screen_port)
     equipment = EquipmentOptions(card_terminal, printer, device_path != "none", wait_for_device)
     with exit_on_error():
         translator = ENGLISH if texts is None else load_translator(texts, options.directory)

@@ -16,11 +16,13 @@ from click.core import ParameterSource
 from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.options import DIRECTORY, FILE
 from mesh.commands.output import echo, exit_on_error
+from mesh.commands.seller import seller_options
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import ProgramOptions, metrics_option
 from mesh.shell.service.settings import BY_PARAMETER, read_settings
 from mesh.shell.system.output import Json, Output
+from mesh.views.config.seller import SELLER_OPTIONS
 from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType
 
 _DEFAULT_CURRENCY: Final = "EUR"
@@ -54,6 +56,7 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
     help="Smallest coin, to which cash payments are rounded, for example 0.05; or 'none' [default: depends on "
     "the currency].",
 )
+@seller_options
 @click.option("--card-terminal", type=CardTerminalType(), help="Bank card terminal: its address, or 'by hand'.")
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)
@@ -97,7 +100,8 @@ def open_command(
     from reader.program.stall_setup import StallSetup, create_stall, update_stall  # noqa: PLC0415
 
     explicit = {key for key in _SAVED_OPTIONS if context.get_parameter_source(key) is ParameterSource.COMMANDLINE}
-    setup = StallSetup(settings["name"], settings["prices"], settings["currency"], settings["rounding"])
+    seller = {field: settings[field] for field in SELLER_OPTIONS if settings[field] is not None}
+    setup = StallSetup(settings["name"], settings["prices"], settings["currency"], settings["rounding"], seller)
     dialogue = ImportDialogue(dry_run, yes, use_stderr=as_json)
     with exit_on_error():
         translator = ENGLISH

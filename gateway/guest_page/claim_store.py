@@ -56,6 +56,14 @@ class StoredClaim(NamedTuple):
 _COLUMNS: Final = ", ".join(StoredClaim._fields)
 
 
+def check_claim_store(directory: Path, venue_id: bytes) -> None:
+    """Raise what :class:`ClaimStore` would raise, without creating the directory or the file."""
+    if os.path.lexists(path := directory / CLAIMS_FILE) and path.stat().st_size:
+        ClaimStore(directory, venue_id).close()
+    elif not os.access(parent := next(filter(Path.exists, (directory, *directory.parents))), os.W_OK | os.X_OK):
+        raise StorageError(f"{path} cannot be created: this user may not write to {parent}")
+
+
 class ClaimStore:
     """Not thread-safe. Writes are durable on return. Methods raise `StorageError` and leave the store usable."""
 

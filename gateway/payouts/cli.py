@@ -16,7 +16,14 @@ from gateway.upstreams.settlement import parse_upstream
 from mesh.commands.inspection import print_json
 from mesh.commands.options import decimal_comma_option, venue_option
 from mesh.commands.output import echo, echo_lines
-from mesh.commands.publish import fetch_entries, network_options, office_command, publishing_advice, sync_with_devices
+from mesh.commands.publish import (
+    Publication,
+    fetch_entries,
+    network_options,
+    office_command,
+    report_publication,
+    sync_with_devices,
+)
 from mesh.core.text import format_count
 from mesh.entries.bank_payout import ID_BYTES
 from mesh.payouts.bank_files import make_debtor
@@ -238,8 +245,5 @@ def _fetch_entries(venue: Path, network: dict[str, Any]) -> bool:
 
 
 def _publish(venue: Path, network: dict[str, Any], *, is_reached: bool) -> None:
-    """Print to standard error, which keeps JSON output intact."""
-    if is_reached and (publication := sync_with_devices(venue, **network, quiet=True)).reached:
-        click.echo(publication.summary, err=True)
-    else:
-        click.echo(publishing_advice(venue, "No device was reached, so this is not published yet"), err=True)
+    publication = sync_with_devices(venue, **network, quiet=True) if is_reached else Publication(venue)
+    report_publication(venue, publication, "No device was reached, so this is not published yet")

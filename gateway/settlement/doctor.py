@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.settlement.opening import configured_database
+from gateway.settlement.opening import configured_database, locate_ledger
+from gateway.settlement.storage.database import DATABASE_FILE
+from gateway.settlement.storage.store import LedgerStore
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
@@ -14,14 +16,16 @@ _NAME: Final = "ledger"
 
 
 def ledger_database(device: ExaminedDevice) -> list[Diagnosis]:
-    """Connect to the database of the setting `ledger`, and check that a service could commit there durably."""
+    """Open the ledger's file, or check that a service could commit durably to the database of the setting `ledger`."""
     identity = device.identity
     if not isinstance(identity, Identity) or isinstance(device.settings, LocalError):
         return []  # Other checks report these.
+    if not device.has_role(Role.SETTLEMENT):
+        return []
     try:
-        store = configured_database(device.directory, identity.root) if device.has_role(Role.SETTLEMENT) else None
+        store = configured_database(device.directory, identity.root)
         if store is None:
-            return []
+            return [_check_file(locate_ledger(device.directory, identity.root))]
         rehearsal = store.rehearse(identity.certificate)
     except TapmeshError as error:
         return [from_error(_NAME, error)]
@@ -32,3 +36,11 @@ def ledger_database(device: ExaminedDevice) -> list[Diagnosis]:
         found += "; no synchronous replica is configured, so a failover or a lost disk loses the newest commits"
         return [Diagnosis(_NAME, Severity.REMARK, found, "see docs/operating/postgresql.md")]
     return [Diagnosis(_NAME, Severity.GOOD, f"{found}, with synchronous replication")]
+
+
+def _check_file(store: LedgerStore) -> Diagnosis:
+    if not store.exists():
+        return Diagnosis(_NAME, Severity.GOOD, f"will be created as {DATABASE_FILE}")
+    warning = store.warning()
+    with store.read():
+        return Diagnosis(_NAME, Severity.REMARK if warning else Severity.GOOD, warning or f"in {DATABASE_FILE}")

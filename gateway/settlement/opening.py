@@ -35,16 +35,22 @@ def configured_database(directory: Path, root: VenueRoot) -> PostgresStore | Non
     address = read_settings(directory).text("ledger")
     if address is None:
         return None
-    scheme, _, rest = address.strip().partition("://")
-    if scheme.lower() not in {"postgresql", "postgres"}:
-        raise BadSettings(
-            f"the setting ledger = {redact_address(address)} must have the form postgresql://USER@HOST/DATABASE. "
-            f"Nothing was changed. Without the setting, the ledger is the file {DATABASE_FILE}"
-        )
+    address = parse_database_address(address)
     try:
         from gateway.settlement.postgres.store import PostgresStore  # noqa: PLC0415  (optional dependency)
     except ImportError as error:
         raise LocalError(
             f"a ledger on PostgreSQL needs a library that is not installed ({error}): pip install 'tapmesh[postgres]'"
         ) from error
-    return PostgresStore(directory, root, f"postgresql://{rest}")
+    return PostgresStore(directory, root, address)
+
+
+def parse_database_address(address: str) -> str:
+    """Normalise the setting `ledger`, or raise :class:`BadSettings`."""
+    scheme, _, rest = address.strip().partition("://")
+    if scheme.lower() not in {"postgresql", "postgres"}:
+        raise BadSettings(
+            f"the setting ledger = {redact_address(address)} must have the form postgresql://USER@HOST/DATABASE. "
+            f"Nothing was changed. Without the setting, the ledger is the file {DATABASE_FILE}"
+        )
+    return f"postgresql://{rest}"

@@ -20,7 +20,7 @@ from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json
 from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import fetch_entries, network_options, publishing_advice, sync_with_devices
+from mesh.commands.publish import fetch_entries, network_options, Publication, report_publication, sync_with_devices
 from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
@@ -80,11 +80,9 @@ def _at_office(
         is_reachable = bool(network["mdns"] or network["peers"]) and fetch_entries(venue, **network).reached
         if not trio.run(run):
             return
-        if is_reachable and (publication := sync_with_devices(venue, **network, quiet=True)).reached:
-            click.echo(publication.summary, err=True)
-        else:
-            problem = "No device was reached, so only this office has the new records. Back it up, or publish them"
-            click.echo(publishing_advice(venue, problem), err=True)
+        publication = sync_with_devices(venue, **network, quiet=True) if is_reachable else Publication(venue)
+        problem = "No device was reached, so the new records are not published, and only this office has them"
+        report_publication(venue, publication, problem)
 
 
 def _select_nights(from_night: int | None, night: int | None) -> range | None:

@@ -16,8 +16,8 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import (
     network_options,
     print_registry_update,
-    publishing_advice,
     read_config,
+    report_publication,
     sync_with_devices,
 )
 from mesh.commands.table import format_table
@@ -96,14 +96,13 @@ def release_command(
             publication = sync()
     if as_json:
         print_json({"released": _fields(released), "currency": currency.code, "reached": bool(publication.reached)})
-        return
-    nothing = f"{f'Wristband {number}' if number else device} has no open approval. Nothing was changed."
-    echo_lines([f"Released: {_describe(one, currency)}" for one in released] or [nothing])
-    if not publication.reached:
-        advice = publishing_advice(venue, "No device was reached, so the release is not published yet")
-        echo(advice if released else _NOT_REACHED)
-    elif released:
-        echo_lines([publication.summary, *publication.warnings])
+    else:
+        nothing = f"{f'Wristband {number}' if number else device} has no open approval. Nothing was changed."
+        echo_lines([f"Released: {_describe(one, currency)}" for one in released] or [nothing])
+    if released:
+        report_publication(venue, publication, "No device was reached, so the release is not published yet")
+    elif not (publication.reached or as_json):
+        echo(_NOT_REACHED)
 
 
 def _describe(one: OpenApproval, currency: Currency) -> str:

@@ -29,7 +29,7 @@ from mesh.commands.publish import (
     Publication,
     fetch_entries,
     network_options,
-    publishing_advice,
+    report_publication,
     sync_with_devices,
 )
 from mesh.core.certificate import parse_venue_root
@@ -351,7 +351,4 @@ def credit_top_up(
 def _report(venue: Path, publication: Publication, document: Fields | None) -> None:
     if document is not None:
         print_json(document)
-    elif publication.reached:
-        echo_lines([publication.summary, *publication.warnings])
-    else:
-        echo(publishing_advice(venue, "No device was reached, so the decision may not be published yet"))
+    report_publication(venue, publication, "No device was reached, so the decision may not be published yet")

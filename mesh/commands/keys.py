@@ -17,7 +17,7 @@ from mesh.commands.publish import (
     Publication,
     fetch_entries,
     network_options,
-    publishing_advice,
+    report_publication,
     sync_with_devices,
     warn_if_restored,
 )
@@ -119,7 +119,5 @@ def _roll_out(
     echo("")
     if publication is None:
         echo("No reader or till is enrolled yet: each gets its keys when it joins.")
-    elif publication.reached:
-        echo_lines([publication.summary, *publication.warnings])
     else:
-        echo(publishing_advice(venue, "No device was reached, so nothing was published"))
+        report_publication(venue, publication, "No device was reached, so nothing was published")

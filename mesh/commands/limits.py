@@ -11,9 +11,9 @@ import click
 import trio
 
 from mesh.commands.office_warnings import chip_limit_lines
-from mesh.commands.options import DIRECTORY
+from mesh.commands.options import DIRECTORY, track_venue
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import office_command, read_config
+from mesh.commands.publish import read_config
 from mesh.commands.table import format_table
 from mesh.core.currency import Currency, currency_of
 from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits
@@ -47,7 +47,7 @@ class NoMorePeriods(LocalError):
 
 
 @click.command("limits")
-@click.option("--venue", type=DIRECTORY, help="Event directory created by 'venue init'.")
+@click.option("--venue", type=DIRECTORY, callback=track_venue, help="Event directory created by 'venue init'.")
 @click.option("--ceiling", metavar="AMOUNT", help="Maximum offline spend per wristband.")
 @click.option("--taps", type=click.IntRange(0), metavar="NUMBER", help="Maximum offline taps per wristband.")
 @click.option("--velocity", metavar="TAPS/TIME", help="Maximum taps per time window, for example 12/10m.")
@@ -95,8 +95,6 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
         if changes != DEFAULT_LIMITS:
             config = trio.run(partial(edit_document, venue, ConfigEdit(limits=changes)))
         echo_lines(limit_lines(config))
-        if changes != DEFAULT_LIMITS:
-            echo_lines(["", f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}"])
 
 
 def limit_settings(config: VenueConfig) -> tuple[tuple[str, str, int | None, str], ...]:

@@ -13,8 +13,8 @@ import trio
 
 from mesh.commands.office_warnings import name_lines
 from mesh.commands.options import venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import fetch_entries, network_options, office_command, publishing_advice, sync_with_devices
+from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.publish import fetch_entries, network_options, office_command, report_publication, sync_with_devices
 from mesh.entries.night_mark import SignOffType
 from mesh.shell.devices.device import Device
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
@@ -121,10 +121,7 @@ def _decide(venue: Path, network: dict[str, Any], decide: Callable[[Device], Awa
     echo_lines(outcome.lines)
     if publication.reached and outcome.is_new:
         publication = sync_with_devices(venue, **network, quiet=True)
-    if publication.reached:
-        echo_lines([publication.summary, *publication.warnings])
-    else:
-        echo(publishing_advice(venue, "No device was reached, so this is not published yet"))
+    report_publication(venue, publication, "No device was reached, so this is not published yet")
 
 
 async def _sign_off(

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import click
 
 from mesh.commands.output import exit_on_error
 from mesh.shell.service.notice_text import device_name
+from mesh.shell.service.preflight import Preflight, check_device_program
 from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
 from mesh.shell.service.status import night_fields
 from mesh.shell.service.status_text import describe_night
@@ -25,6 +28,9 @@ def run(options: ProgramOptions) -> None:
     """
     with exit_on_error():
         run_program(options, _handle_commands)
+
+
+PREFLIGHT: Final = Preflight(run, check_device_program)
 
 
 async def _handle_commands(program: Program) -> None:

@@ -18,6 +18,15 @@ def _resolve_venue(context: click.Context, parameter: click.Parameter, venue: Pa
     if not context.resilient_parsing:
         with exit_on_error():
             remember_venue(venue := venue or default_venue())
+    return track_venue(context, parameter, venue)
+
+
+def track_venue(context: click.Context, parameter: click.Parameter, venue: Path | None) -> Path | None:
+    """The callback of every `--venue` whose command may change the event: reports unpublished changes at its end."""
+    if venue is not None and not context.resilient_parsing:
+        from mesh.commands.unpublished import track_changes  # noqa: PLC0415 - most commands need no office modules
+
+        track_changes(context, venue)
     return venue
 
 

@@ -6,7 +6,6 @@ office that was restored from a backup recover the enrolments and revocations th
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,7 +19,8 @@ from mesh.commands.device import describe_device
 from mesh.commands.office_warnings import merge_lines, unknown_zone_lines, unreached_lines
 from mesh.commands.options import interface_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.core.kinds import Role
+from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
+from mesh.commands.unpublished import office_command as office_command  # noqa: PLC0414 - re-exported
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
@@ -122,7 +122,6 @@ def sync_with_devices(
 ) -> Publication:
     """Exchange entries with all reachable devices. With `quiet`, notices about what arrives are not printed."""
     config = read_config(venue)
-    trio.run(build_bootstrap, venue)  # Side effect: logs any change that an interrupted command left out.
     publication = Publication(venue)
     options = ProgramOptions(
         venue / MANAGER_DIRECTORY,
@@ -136,7 +135,9 @@ def sync_with_devices(
         heartbeats=False,
     )
     output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
-    run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)
+    with tracking_sync(lambda: bool(publication.reached)):
+        trio.run(build_bootstrap, venue)  # Side effect: logs any change that an interrupted command left out.
+        run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)
     return publication
 
 
@@ -162,13 +163,13 @@ def try_publish(
 
     `subject` is a noun for the change, and `if_unreached` is the first sentence of that advice.
     """
-    if all(Role.MANAGER in device.roles for device in open_authority(venue / AUTHORITY_DIRECTORY).active_devices()):
-        echo(f"No device is enrolled yet: each gets the {subject} when it joins.")
+    if not has_devices(venue):
+        report_unpublished(venue, subject=subject)
         return
     try:
         publish_to_devices(venue, peers, interface, mdns=mdns)
     except NoDeviceReached:
-        echo(publishing_advice(venue, if_unreached))
+        report_unpublished(venue, if_unreached)
 
 
 def fetch_entries(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> Publication:
@@ -180,16 +181,12 @@ def fetch_entries(venue: Path, peers: tuple[Endpoint, ...], interface: str | Non
     return publication
 
 
-def office_command(venue: Path, *words: str) -> str:
-    """Return a command line for this event, quoted for a shell."""
-    return shlex.join(["tapmesh", *words, "--venue", str(venue)])
-
-
-def publishing_advice(venue: Path, problem: str) -> str:
-    return (
-        f"{problem}. On the devices' network, run: {office_command(venue, 'venue', 'publish')}\n"
-        f"Or publish by file: {office_command(venue, 'venue', 'starter')} --out update.starter"
-    )
+def report_publication(venue: Path, publication: Publication, if_unreached: str) -> None:
+    """Print which devices were reached, or else `if_unreached` and how to publish."""
+    if publication.reached:
+        print_notice("\n".join([publication.summary, *publication.warnings]))
+    else:
+        report_unpublished(venue, if_unreached)
 
 
 @click.command()

@@ -23,6 +23,7 @@ from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.publish import office_command, print_registry_update, sync_registry
 from mesh.commands.revoke_text import preview_lines, timeline_lines
+from mesh.commands.unpublished import report_unpublished
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.kinds import SELLING
@@ -148,7 +149,7 @@ def revoke_command(  # noqa: PLR0913 - one parameter per option
     _print_revocation(result)
     if out is not None:
         echo(f"Wrote {out}. Import it on any device with 'tapmesh device load'; that device passes it on.")
-    echo(f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}")
+    report_unpublished(venue)
     if result.keys is not None:
         echo_lines(warning_lines(result.keys, venue))
 
@@ -176,7 +177,7 @@ def retire_command(name: str, venue: Path) -> None:
         "join code no longer works."
     )
     command, fingerprint = partial(office_command, venue), certificate.fingerprint
-    echo(f"Not published yet. Run: {command('venue', 'publish')}")
+    report_unpublished(venue)
     if certificate.roles & SELLING:
         echo(
             "A night cannot be completed until this device is written off. Run: "

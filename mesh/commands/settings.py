@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import click
 
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import EXIT_LOCAL, echo, echo_lines, exit_on_error
 from mesh.commands.table import format_table
 from mesh.core.text import printable
 from mesh.redaction import redact, redact_address
@@ -80,20 +80,31 @@ def settings_command(directory: Path, in_json: bool) -> None:
     """Show each setting's value and source.
 
     In order of precedence: command-line options, environment variables, device.toml in the device directory, and the
-    machine-wide settings file.
+    machine-wide settings file. The exit code is 2 if a value is invalid. 'tapmesh doctor' also checks the values
+    against each other and against this machine.
     """
+    from mesh.shell.doctor.settings import invalid_settings  # noqa: PLC0415 - every command imports this module
+
     with exit_on_error():
         loaded = settings.read_settings(directory)
+        problems = invalid_settings(directory, loaded)
     rows = [(spec, *_resolve(spec, loaded)) for spec in settings.SETTING_SPECS]
     if in_json:
-        echo(json.dumps({spec.key: {"value": value, "from": source} for spec, value, source in rows}))
-        return
-    table = [("Setting", "Value", "Source", "Description")]
-    for spec, value, source in rows:
-        text = "-" if value is None else printable(json.dumps(value, ensure_ascii=False))
-        table.append((spec.key, text, "default" if source == _NOT_SET else source, spec.description))
-    echo_lines(format_table(table))
-    echo(f"Files: {directory / 'device.toml'}, {settings.machine_file()}")
+        document = {spec.key: {"value": value, "from": source} for spec, value, source in rows}
+        for key, problem in problems.items():
+            document[key]["problem"] = problem
+        echo(json.dumps(document))
+    else:
+        table = [("Setting", "Value", "Source", "Description")]
+        for spec, value, source in rows:
+            text = "-" if value is None else printable(json.dumps(value, ensure_ascii=False))
+            text += " (INVALID)" if spec.key in problems else ""
+            table.append((spec.key, text, "default" if source == _NOT_SET else source, spec.description))
+        echo_lines(format_table(table))
+        echo(f"Files: {directory / 'device.toml'}, {settings.machine_file()}")
+        echo_lines(f"Invalid setting '{key}': {printable(problem)}" for key, problem in problems.items())
+    if problems:
+        raise click.exceptions.Exit(EXIT_LOCAL)
 
 
 def _resolve(spec: settings.SettingSpec, loaded: settings.DeviceSettings) -> tuple[settings.SettingValue | None, str]:

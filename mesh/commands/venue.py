@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -20,9 +21,9 @@ from mesh.commands.limits import limit_lines, limits_command
 from mesh.commands.office_warnings import chip_limit_lines
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import moved, office_command, publish, read_config, sync_registry, warn_if_restored
+from mesh.commands.publish import moved, publish, read_config, sync_registry, warn_if_restored
 from mesh.commands.revoke import retire_command, revoke_command, rotate_command
-from mesh.commands.seller import describe_seller, seller_changes, seller_options
+from mesh.commands.seller import describe_seller, seller_options
 from mesh.commands.table import format_table
 from mesh.commands.vouchers import vouchers
 from mesh.core.cash_rounding import NO_ROUNDING
@@ -34,6 +35,7 @@ from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.office.seller import seller_changes
 from mesh.shell.office.settings import SettingsChange, change_settings, new_event_fields
 from mesh.shell.office.venue import (
     accept_response,
@@ -95,6 +97,7 @@ venue.add_command(release_command)
 @click.option(
     "--test-event", "is_test", is_flag=True, help="Permanently mark this as a test event; see 'tapmesh selftest'."
 )
+@seller_options
 def init(
     directory: Path,
     name: str,
@@ -105,6 +108,7 @@ def init(
     manager: str,
     *,
     is_test: bool,
+    **seller: str | None,
 ) -> None:
     """Create an event in the new directory DIRECTORY.
 
@@ -112,7 +116,7 @@ def init(
     and keep it secret: you need it to enrol and revoke devices, and anyone who has a copy can do the same.
     """
     with exit_on_error():
-        fields = new_event_fields(name, currency, zones, cap, rounding)
+        fields = replace(new_event_fields(name, currency, zones, cap, rounding), **seller_changes(seller, None))
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
         config = read_config(directory)
     remember_venue(directory)
@@ -121,6 +125,7 @@ def init(
         echo(TEST_EVENT)
     echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}. Zones: {', '.join(sorted(config.zones))}.")
     echo_lines(_rounding_lines(config))
+    echo_lines(describe_seller(config))
     echo_lines(chip_limit_lines(config))
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
@@ -203,7 +208,6 @@ def _enrol_by_file(
     echo(f"Certificate issued: {describe_device(certificate)}")
     echo("Check that the device showed the same fingerprint.")
     echo(f"Next, on the device: tapmesh device accept {out.name} --dir DIR")
-    echo(f"Then, to tell the other devices: {office_command(venue, 'venue', 'publish')}")
 
 
 def _enrol_locally(name: str, roles: frozenset[Role], zone: str | None, venue: Path, directory: Path) -> None:
@@ -344,8 +348,6 @@ def edit(  # noqa: PLR0913  (one for each option)
     _print_configuration(result.config)
     if pin := result.pin:
         echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
-    if result.has_changed:
-        echo_lines(["", f"Not published yet. Run: {office_command(venue, 'venue', 'publish')}"])
 
 
 @venue.command()

@@ -43,4 +43,5 @@ def vouchers(count: int, worth: str, venue: Path, out: Path, decimal_comma: bool
         write_new_file(out, format_csv(rows, decimal_comma=decimal_comma).encode(), private=True)
     total = issued.currency.format(count * issued.worth_minor)
     echo(f"Wrote {format_count(count, 'voucher')} of {face_value} to {out}. Total value: {total}.")
+    echo("Registers accept them at once: nothing needs to be published.")
     echo("Treat that file like cash: anyone who knows a voucher number can spend it.")

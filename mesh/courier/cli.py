@@ -7,7 +7,9 @@ The person who carries it then walks to the next zone and types `walk ZONE`.
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Final
 
 import click
 
@@ -16,6 +18,7 @@ from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
 from mesh.replication.frontier import entry_count
+from mesh.shell.service.preflight import Preflight, check_device_program
 from mesh.shell.service.program import Program, ProgramOptions, check_zone, device_options, run_program
 from mesh.shell.system.files import read_text_file, write_new_file
 from mesh.translations import LANGUAGES, load_catalogue
@@ -32,6 +35,9 @@ def run(options: ProgramOptions) -> None:
     """Run the courier in DIR until it is stopped. Commands on standard input: walk ZONE, status, quit."""
     with exit_on_error():
         run_program(replace(options, program="courier"), _command_loop, role=Role.COURIER, zone_bound=True)
+
+
+PREFLIGHT: Final = Preflight(run, partial(check_device_program, role=Role.COURIER, zone_bound=True))
 
 
 @courier.command("poster")

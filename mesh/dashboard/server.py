@@ -37,6 +37,7 @@ from mesh.web.server import serve_client
 from mesh.web.tls import self_signed_context
 
 TOKEN_FILE: Final = "dashboard.token"
+TOKEN_MEANING: Final = "the dashboard's access token"
 CERTIFICATE_FILE: Final = "dashboard.pem"
 REPORT_PATH: Final = "/report"
 FILES: Final = {"/": "dashboard.html", "/dashboard.css": "dashboard.css", "/dashboard.js": "dashboard.js"}
@@ -64,7 +65,7 @@ class DashboardEndpoint:
 
 async def open_endpoint(directory: Path, listen: Endpoint, report: Callable[[str], None]) -> DashboardEndpoint:
     """Listen, with TLS unless on loopback. `report` is told if the address does not exist yet."""
-    token = load_or_create_token(directory / TOKEN_FILE, "the dashboard's access token")
+    token = load_or_create_token(directory / TOKEN_FILE, TOKEN_MEANING)
     try:
         listeners, port = await open_listeners(listen.host, listen.port, report)
     except OSError as error:

@@ -26,6 +26,16 @@ def load_or_create_token(path: Path, meaning: str) -> str:
     """Return the token in a private file, so that an open page can reconnect after a restart."""
     if not path.exists():
         write_new_file(path, new_token().encode("ascii"), private=True)
+    return _read_token(path, meaning)
+
+
+def check_token(path: Path, meaning: str) -> None:
+    """Raise what :func:`load_or_create_token` would raise for an existing file."""
+    if path.exists():
+        _read_token(path, meaning)
+
+
+def _read_token(path: Path, meaning: str) -> str:
     data = read_private_file(path, bytes_max=_TOKEN_FILE_BYTES_MAX, meaning=meaning)
     token = decode_text(data, errors="replace").strip()
     if not token:

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
+from mesh.errors import LocalError
 from mesh.shell.system.files import read_private_file, write_new_file
 from mesh.shell.system.pem import PEM_BYTES_MAX, load_cert_chain, plain_pem
 
@@ -28,6 +29,25 @@ def self_signed_context(path: Path, host: str, name: str) -> ssl.SSLContext:
     return context
 
 
+def check_certificate(path: Path) -> None:
+    """Raise what :func:`self_signed_context` would raise for an existing file."""
+    if path.exists():
+        _read_certificate(path)
+
+
+def _read_certificate(path: Path) -> x509.Certificate:
+    saved = read_private_file(path, bytes_max=PEM_BYTES_MAX, meaning="a TLS certificate")
+    try:
+        certificate = x509.load_pem_x509_certificate(plain_pem(saved))
+        certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        load_cert_chain(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), path, path)
+    except (ValueError, x509.ExtensionNotFound, ssl.SSLError) as error:
+        raise LocalError(
+            f"{path} is not a valid TLS certificate with its key. Delete the file, and the next start creates a new one"
+        ) from error
+    return certificate
+
+
 def _ensure_certificate(path: Path, host: str, name: str) -> Path:
     """Create the certificate and key unless a suitable pair exists: reuse avoids a new browser warning."""
     now = datetime.now(UTC)
@@ -36,8 +56,7 @@ def _ensure_certificate(path: Path, host: str, name: str) -> Path:
     except ValueError:
         alternative = x509.DNSName(host)
     if path.exists():
-        saved = read_private_file(path, bytes_max=PEM_BYTES_MAX, meaning="a TLS certificate")
-        existing = x509.load_pem_x509_certificate(plain_pem(saved))
+        existing = _read_certificate(path)
         names = existing.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         if alternative in names and existing.not_valid_after_utc > now + timedelta(days=7):
             return path

@@ -62,12 +62,7 @@ def open_frontend(path: str) -> Any:
 
     Raises :class:`NoReaderDevice` with the cause and a suggested fix.
     """
-    kind = path.split(":", maxsplit=1)[0]
-    if kind not in {"usb", "tty"}:
-        raise BadDevicePath(
-            f"invalid NFC reader path '{path}': use 'usb', or '{EXAMPLE_SERIAL_PATH}' for a serial reader, or 'pcsc'"
-            f"{NOTHING_CHARGED}"
-        )
+    kind = transport_of(path)
     try:
         return _open_usb(path) if kind == "usb" else _open_serial(path)
     except DRIVER_ERRORS as error:
@@ -75,6 +70,17 @@ def open_frontend(path: str) -> Any:
         explanation = _explain_usb_error(code, error) if kind == "usb" else _explain_serial_error(path, code, error)
         is_malformed = kind == "tty" and code == errno.EINVAL
         raise (BadDevicePath if is_malformed else NoReaderDevice)(explanation + NOTHING_CHARGED) from error
+
+
+def transport_of(path: str) -> str:
+    """Return "usb" or "tty", or raise :class:`BadDevicePath`."""
+    kind = path.split(":", maxsplit=1)[0]
+    if kind not in {"usb", "tty"}:
+        raise BadDevicePath(
+            f"invalid NFC reader path '{path}': use 'usb', or '{EXAMPLE_SERIAL_PATH}' for a serial reader, or 'pcsc'"
+            f"{NOTHING_CHARGED}"
+        )
+    return kind
 
 
 def _open_usb(path: str) -> Any:

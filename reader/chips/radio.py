@@ -24,7 +24,7 @@ from reader.chips.line import ChipChannel
 from reader.chips.link import RANDOM_UID as RANDOM_UID  # noqa: PLC0414 - a released name
 from reader.chips.link import BadDevicePath, ChipLink, HardwareAntenna, open_driver, stable_uid
 from reader.chips.loopback import LoopbackReader
-from reader.chips.opening import DRIVER_ERRORS, open_frontend
+from reader.chips.opening import DRIVER_ERRORS, open_frontend, transport_of
 from reader.chips.pcsc import PcscAntenna
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused, DetectedChip, NoReaderDevice
 
@@ -249,6 +249,15 @@ def open_hardware(path: str) -> HardwareAntenna:
     frontend = nfc.clf.ContactlessFrontend()
     frontend.device = LoopbackReader(_udp_port(path))
     return Radio(frontend)
+
+
+def check_device_path(path: str) -> None:
+    """Raise :class:`BadDevicePath` for a malformed path, without opening the reader."""
+    kind = path.partition(":")[0]
+    if kind == "udp":
+        _udp_port(path)
+    elif kind != "pcsc" and path != NO_DEVICE:
+        transport_of(path)
 
 
 def _udp_port(path: str) -> int:

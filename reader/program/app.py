@@ -10,7 +10,6 @@ from typing import Final
 
 import trio
 
-from mesh.core.kinds import SELLING
 from mesh.core.log_flags import LogFlag
 from mesh.errors import LocalError
 from mesh.messages import _
@@ -34,6 +33,7 @@ from reader.program.journal import DeviceJournal, open_journal
 from reader.program.key_check import report_missing_keys
 from reader.program.metrics import collect_register
 from reader.program.night import NightKeeper, resume_night
+from reader.program.requirements import require_selling_role
 from reader.program.stale_orders import report_stale_orders
 from reader.program.tap_loop import TapLoop
 from reader.program.telemetry import publish_latency
@@ -332,11 +332,7 @@ async def check_readiness(directory: Path, radio: Antenna, output: Output) -> No
 
 async def warm_up(device: Device, output: Output, *, radio: Antenna | None) -> WarmUpResult:
     """Run the warm-up and report its result. Raises `LocalError` if the device has no selling role."""
-    if not device.certificate.roles & SELLING:
-        raise LocalError(
-            f"{device.certificate.name} is not enrolled as a reader or till, so its charges would be invalid; nothing "
-            "was started. Use a device with one of these roles"
-        )
+    require_selling_role(device.certificate)
     # Use a throwaway VenueViews so that the dry-run taps leave no state behind.
     venue = VenueViews(device.views, partial(author_name, device))
     result = await warm(device, venue, identity_of(device), radio)

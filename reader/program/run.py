@@ -14,8 +14,10 @@ from reader.chips.profile import Antenna, NoReaderDevice
 from reader.chips.radio import LazyRadio
 from reader.program.app import ScreenOptions, serve, warm_up
 from reader.program.equipment import EquipmentOptions
+from reader.register.printer import Printer
 from reader.screen.closed_page import show_storage_failures
 from reader.screen.page_server import open_loopback_endpoint
+from reader.screen.tablets import check_tablets
 
 
 def run_reader(
@@ -23,6 +25,10 @@ def run_reader(
 ) -> None:
     """Run until stopped. Errors propagate, possibly in groups; storage failures are also shown on the web page."""
     port = screens.page_port
+    if equipment.printer is not None:
+        Printer(equipment.printer)  # Refuse an invalid address before announcing READY.
+    if screens.tablets is not None:
+        check_tablets(options.directory, screens.tablets)
     stale_orders: list[str] = []
     with (
         show_storage_failures(options.directory, port, output, screens.texts) as startup,

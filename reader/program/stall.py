@@ -35,6 +35,7 @@ from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY
 from mesh.shell.office.lists import record_prices
+from mesh.shell.office.settings import SettingsChange, change_settings
 from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
 from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.settings import SETTINGS_FILE, BadSettings
@@ -233,6 +234,12 @@ async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
     office = directory / OFFICE
     if (await edit_document(office, ConfigEdit())).cash_rounding_minor != increment_minor:
         await edit_document(office, ConfigEdit(cash_rounding_minor=increment_minor))
+    await _update_register(directory)
+
+
+async def change_seller(directory: Path, details: Mapping[str, str]) -> None:
+    """Set validated seller details. Idempotent: repeat it after an interruption."""
+    await change_settings(directory / OFFICE, SettingsChange(seller=details))
     await _update_register(directory)
 
 

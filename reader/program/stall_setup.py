@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -17,9 +17,18 @@ from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.seller import seller_changes, vat_number_warning
 from mesh.shell.office.state import load_office
 from mesh.spreadsheets.prices import PriceRow
-from reader.program.stall import OFFICE, NoStall, change_cash_rounding, change_prices, check_new_stall, make_stall
+from reader.program.stall import (
+    OFFICE,
+    NoStall,
+    change_cash_rounding,
+    change_prices,
+    change_seller,
+    check_new_stall,
+    make_stall,
+)
 
 
 class StallMismatch(LocalError):
@@ -34,6 +43,8 @@ class StallSetup:
     prices: Path | None = None
     currency: str | None = None
     rounding: str | None = None
+    seller: Mapping[str, str] = field(default_factory=dict)
+    """The seller's details that were given, by field of the venue configuration."""
 
 
 def create_stall(directory: Path, setup: StallSetup, default_currency: str, dialogue: ImportDialogue) -> None:
@@ -44,6 +55,7 @@ def create_stall(directory: Path, setup: StallSetup, default_currency: str, dial
         )
     name, currency = plain_name(setup.name), known_currency(setup.currency or default_currency)
     increment = default_increment(currency) if setup.rounding is None else parse_increment(setup.rounding, currency)
+    seller = seller_changes(setup.seller, None)
     check_new_stall(directory, name)
     products: Sequence[PriceRow] = ()
     if setup.prices is not None:
@@ -62,6 +74,8 @@ def create_stall(directory: Path, setup: StallSetup, default_currency: str, dial
         )
     if increment != NO_ROUNDING:
         dialogue.print(_describe_rounding(increment, currency, dialogue))
+    if seller:
+        _change_seller(directory, seller, dialogue)
 
 
 def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -> None:
@@ -72,7 +86,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
             f"the stall in {directory} is called {name!r} and cannot be renamed; nothing was changed. Use "
             "another directory for a new stall"
         )
-    if (setup.prices, setup.currency, setup.rounding) == (None, None, None):
+    if (setup.prices, setup.currency, setup.rounding) == (None, None, None) and not setup.seller:
         return
     data = None if setup.prices is None else read_price_file(setup.prices)
     office = trio.run(partial(load_office, directory / OFFICE, read_only=dialogue.dry_run))
@@ -83,6 +97,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
             "currency, create a new stall in another directory"
         )
     increment = None if setup.rounding is None else parse_increment(setup.rounding, currency)
+    seller = seller_changes(setup.seller, office.config)
     if data is not None:
         preview = preview_prices(office, data, dialogue)
         preview.present(dialogue)
@@ -98,6 +113,16 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
         if not dialogue.dry_run:
             trio.run(change_cash_rounding, directory, increment)
         dialogue.print(_describe_rounding(increment, currency, dialogue))
+    if setup.seller:
+        _change_seller(directory, seller, dialogue)
+
+
+def _change_seller(directory: Path, details: Mapping[str, str], dialogue: ImportDialogue) -> None:
+    if not dialogue.dry_run:
+        trio.run(change_seller, directory, details)
+    dialogue.print(f"The seller's details on receipts {'would be' if dialogue.dry_run else 'are'} saved.")
+    if (warning := vat_number_warning(details.get("vat_number"))) is not None:
+        dialogue.print(warning)
 
 
 def _describe_rounding(increment: int, currency: Currency, dialogue: ImportDialogue) -> str:

@@ -36,14 +36,13 @@ from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_file
 from reader.display.translation import ENGLISH, Translator
 from reader.screen import page_protocol
 from reader.screen.live import LiveScreen
+from reader.screen.loopback import KEY_FILE, KEY_MEANING, LOOPBACK
 from reader.screen.origin import CONSOLE, screen_name
 from reader.screen.page_info import PageInfo
 from reader.screen.tablets import AdmittedBrowser, TabletEndpoint
 from reader.screen.touch_queue import TouchQueue
 from reader.screen.viewer import Viewer
 
-LOOPBACK: Final = "127.0.0.1"
-KEY_FILE: Final = "screen.key"
 LAUNCH_FILE: Final = "screen.html"
 WRONG_KEY: Final = 4403
 """Private WebSocket close codes (RFC 6455, 7.4.2), which the page turns into messages."""
@@ -112,7 +111,7 @@ async def open_loopback_endpoint(directory: Path, port: int) -> LoopbackEndpoint
 
     The key survives restarts, so that an open page can reconnect. Raise `LocalError` if the port is unavailable.
     """
-    key = load_or_create_token(directory / KEY_FILE, "the screen key")
+    key = load_or_create_token(directory / KEY_FILE, KEY_MEANING)
     try:
         listeners, bound_port = await open_listeners(LOOPBACK, port, lambda text: log_to_stderr(f"screen: {text}"))
     except OSError as error:

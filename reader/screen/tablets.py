@@ -35,7 +35,7 @@ from mesh.shell.system.files import read_private_file, write_new_file
 from mesh.shell.system.output import log_to_stderr
 from mesh.web.access import is_same_token, new_token
 from mesh.web.qr import qr_svg
-from mesh.web.tls import self_signed_context
+from mesh.web.tls import check_certificate, self_signed_context
 
 CERTIFICATE_FILE: Final = "tablets.pem"
 _EVERY_ADDRESS: Final = frozenset({"0.0.0.0", "::", ""})
@@ -126,6 +126,14 @@ class TabletEndpoint:
         return next((tablet for tablet in self._tablets.values() if compare_digest(tablet.digest, digest)), None)
 
 
+def check_tablets(directory: Path, endpoint: Endpoint) -> None:
+    """Raise `LocalError` if the address or the stored certificate or keys are unusable."""
+    if endpoint.host in _EVERY_ADDRESS:
+        raise LocalError("--tablets needs the address at which tablets reach this machine, like 192.0.2.7:7481")
+    check_certificate(directory / CERTIFICATE_FILE)
+    list(_load_tablets(directory))
+
+
 async def open_tablets(
     directory: Path, endpoint: Endpoint, name: str, report: Callable[[str], None] = log_to_stderr
 ) -> TabletEndpoint:
@@ -133,8 +141,7 @@ async def open_tablets(
 
     An address that the machine lacks is passed to `report` and opened later. Raise `LocalError` if the port is taken.
     """
-    if endpoint.host in _EVERY_ADDRESS:
-        raise LocalError("--tablets needs the address at which tablets reach this machine, like 192.0.2.7:7481")
+    check_tablets(directory, endpoint)
     try:
         listeners, port = await open_listeners(endpoint.host, endpoint.port, lambda text: report(f"tablets: {text}"))
     except OSError as error:

@@ -101,3 +101,15 @@ def test_prints_and_seller_details_pass_through_released_devices(tmp_path, relea
         wait_until(lambda: is_acknowledged(bar.directory))
         report = ledger_report(tmp_path / "settlement", released)
         assert report["balanced"] and not report["set_aside"]
+
+
+def test_released_register_prints_a_foreign_vat_number(tmp_path):
+    released, office = unpack("73e99c44", tmp_path / "released"), tmp_path / "office"
+    run_ok(VENUE, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
+    run_ok(VENUE, "edit", "--venue", office, "--vat-number", "che-107.787.577 mwst")
+    with ExitStack() as stack:
+        bar, printer = Reader(enrol(office, "Bar A", "reader"), stack, released), Printer(stack)
+        bar.start(printer.option, nfc=False)
+        bar.request("float 0", "drawer")
+        sell(bar, 3)
+        assert "VAT number CHE-107.787.577 MWST" in printer.print(bar, "print")

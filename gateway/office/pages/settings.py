@@ -18,7 +18,6 @@ from mesh.commands.limits import limit_settings, parse_limit_changes
 from mesh.commands.office_warnings import chip_limit_lines
 from mesh.commands.plan import with_readers
 from mesh.commands.publish import read_config
-from mesh.commands.seller import seller_changes
 from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import SELLING, Role
 from mesh.entries.rules import RULES_LATEST
@@ -27,6 +26,7 @@ from mesh.planning.draft import PlanDraft
 from mesh.planning.exposure_report import BOUND, explain, explain_theft
 from mesh.shell.office import key_rollout
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.office.seller import seller_changes, vat_number_warning
 from mesh.shell.office.settings import SettingsChange, change_settings, parse_cap
 from mesh.shell.office.state import load_office
 from mesh.shell.office.venue import edit_document
@@ -193,6 +193,8 @@ def _apply(form: Submission, change: SettingsChange) -> Done:
     result = trio.run(change_settings, form.venue, change)
     if result.pin:
         return Done(f"Manager's PIN, to replace a wristband without its code: {result.pin}. Write it down now.", _SAVED)
+    if (warning := vat_number_warning(change.seller.get("vat_number"))) is not None:
+        return Done(warning, _SAVED)
     return Done(_SAVED if result.has_changed else "The settings are unchanged.")
 
 

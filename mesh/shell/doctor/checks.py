@@ -17,10 +17,11 @@ from typing import Final, TypeAlias
 
 from mesh.core.kinds import Role
 from mesh.core.revocation import Revocations
+from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.devices.sealed_keys import load_link_seed
 from mesh.shell.identity.keys import Identity, load_identity
-from mesh.shell.service.settings import DeviceSettings, read_settings
+from mesh.shell.service.settings import DeviceSettings, SettingValue, read_settings
 from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.output import Json
 from mesh.views.config.document import VenueConfig
@@ -68,6 +69,15 @@ class StoreSummary:
     """Names of the other devices whose logs are here."""
     newest: NewestEntry | None
     lacks_chip_keys: bool = False
+    is_retired: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _SettingsWithFlags(DeviceSettings):
+    flags: Mapping[str, SettingValue] = field(default_factory=dict)
+
+    def value(self, key: str) -> SettingValue | None:
+        return self.flags[key] if key in self.flags else DeviceSettings.value(self, key)
 
 
 @dataclass
@@ -78,6 +88,8 @@ class ExaminedDevice:
     device_path: str | None
     """The NFC device given on the command line, or None to use the settings."""
     now_s: float
+    flags: Mapping[str, SettingValue] = field(default_factory=dict)
+    """The settings that the program's command line overrides."""
 
     @cached_property
     def identity(self) -> Identity | TapmeshError:
@@ -89,9 +101,10 @@ class ExaminedDevice:
     @cached_property
     def settings(self) -> DeviceSettings | LocalError:
         try:
-            return read_settings(self.directory)
+            files = read_settings(self.directory)
         except LocalError as error:
             return error
+        return _SettingsWithFlags(files.values, files.sources, self.flags)
 
     @cached_property
     def stored(self) -> StoreSummary | TapmeshError:
@@ -105,7 +118,12 @@ class ExaminedDevice:
     @cached_property
     def running(self) -> str | None:
         """The id of the process that has the device open, if any."""
-        return _read_lock_owner(self.directory)
+        return read_lock_owner(self.directory)
+
+    @property
+    def is_in_mesh(self) -> bool:
+        """False for a device that is only a settlement service."""
+        return not self.has_role(Role.SETTLEMENT) or self.has_role(Role.GATEWAY, Role.READER, Role.TILL, Role.COURIER)
 
     def has_role(self, *roles: Role) -> bool:
         """Return True if the device has any of these roles."""
@@ -120,7 +138,8 @@ def from_error(name: str, error: TapmeshError) -> Diagnosis:
     return Diagnosis(name, Severity.BAD, str(error), storage=isinstance(error, StorageError))
 
 
-def _read_lock_owner(directory: Path) -> str | None:
+def read_lock_owner(directory: Path) -> str | None:
+    """Return the id of the process that has locked the directory, if any."""
     try:
         descriptor = os.open(directory / "lock", os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
@@ -137,6 +156,8 @@ def _read_lock_owner(directory: Path) -> str | None:
 
 def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
     with open_stored_state(directory, identity.certificate, identity.root) as state:
+        if state.corrupt_logs:
+            raise state.corrupt_logs[0]
         views, own_serial = state.views, identity.certificate.serial
         others = {
             log_id: genesis.certificate.name
@@ -154,6 +175,10 @@ def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
             set(others.values()),
             max(times, key=lambda entry: entry.time_ms, default=None),
             bool(keyring.missing()),
+            any(
+                entry.body.type is SignOffType.RETIRED and entry.body.serial == own_serial
+                for entry in views.closes.sign_offs()
+            ),
         )
 
 

@@ -22,15 +22,15 @@ from mesh.core.kinds import Role
 from mesh.core.text import format_count, printable
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.devices.sealed_keys import MISSING_KEY_ALERT
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
+from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error, is_ready
 from mesh.shell.identity.enrolment import REQUEST_FILE
 from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
 from mesh.shell.service.notice_text import roles, roles_text
-from mesh.shell.service.program import clock_warning
+from mesh.shell.service.program import UnknownZone, choose_zone, clock_warning
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.service.status_text import format_duration, format_size
-from mesh.shell.storage.damage import MARKER_SUFFIX, explain_own_damage, explain_replica_damage
+from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, require_not_lost
 from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.output import Json
@@ -69,6 +69,10 @@ def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
             message = f"{certificate.name} was revoked by the office: peers refuse it, and its new sales are invalid"
             todo = "hand it to the venue's office; a replacement needs new keys and another name"
             checks.append(Diagnosis("trust", Severity.BAD, message, todo))
+        elif isinstance(device.stored, StoreSummary) and device.stored.is_retired:
+            message = f"{certificate.name} was retired by the office, and must not be used again"
+            todo = "keep this directory, and enrol the device in a new one"
+            checks.append(Diagnosis("trust", Severity.BAD, message, todo))
         if mode & 0o022:
             todo = f"chmod 700 {directory}"
             message = f"{directory} is writable by other users (mode {mode:04o})"
@@ -95,29 +99,30 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
     document = stored.config if isinstance(stored, StoreSummary) else None
     zones = () if document is None else document.zones
     facts: dict[str, Json] = {"zone": zone, "zones": list(zones)}
-    if not device.has_role(*Role) or device.has_role(Role.SETTLEMENT):
+    if not isinstance(device.identity, Identity) or not device.is_in_mesh:
         return [Diagnosis("settings", Severity.GOOD, format_count(len(settings.values), "setting"), facts=facts)]
-    choice = f'set zone = "NAME" in {device.directory / SETTINGS_FILE}; available zones: {", ".join(zones)}'
-    if zone is None and len(zones) > 1:
-        return [Diagnosis("settings", Severity.BAD, "no zone is configured for this device", choice, facts)]
-    if zone is not None and zones and zone not in zones:
-        return [Diagnosis("settings", Severity.BAD, f"zone {zone!r} is not in the venue configuration", choice, facts)]
-    shown = zone or (zones[0] if zones else "any")
-    return [Diagnosis("settings", Severity.GOOD, f"zone {shown}", facts=facts)]
+    todo = f'set zone = "NAME" in {device.directory / SETTINGS_FILE}'
+    todo += f"; available zones: {', '.join(zones)}" if zones else ""
+    try:
+        chosen = choose_zone(zone, document, device.identity.certificate)
+    except UnknownZone as error:
+        text = "no zone is configured for this device" if zone is None else str(error)
+        return [Diagnosis("settings", Severity.BAD, text, todo, facts)]
+    if zones and chosen not in zones:
+        return [Diagnosis("settings", Severity.BAD, f"zone {chosen!r} is not in the venue configuration", todo, facts)]
+    return [Diagnosis("settings", Severity.GOOD, f"zone {chosen}", facts=facts)]
 
 
 def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
-    """Run SQLite's integrity check on both stores."""
+    """Run SQLite's integrity check on both stores, and report any error in reading their contents."""
     checks = []
     for name, explain_damage in ((OWN_FILE, explain_own_damage), (REPLICA_FILE, explain_replica_damage)):
         path = device.directory / name
-        if path.with_name(name + MARKER_SUFFIX).exists() and not path.exists():
-            text = f"{name} is missing; it contained this device's sales"
-            todo = "restore it together with its -wal file; until then this device must not sell"
-            checks.append(Diagnosis(name, Severity.BAD, text, todo, storage=True))
-        if not path.exists():
-            continue
         try:
+            if name == OWN_FILE:
+                require_not_lost(path)
+            if not os.path.lexists(path):
+                continue
             with explain_damage(path), closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
                 store.check()
                 if name == OWN_FILE and not isinstance(device.identity, TapmeshError):
@@ -128,6 +133,8 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
         else:
             text = f"{entries:,} log entries, {format_size(size)}, intact"
             checks.append(Diagnosis(name, Severity.GOOD, text, facts={"file": name, "entries": entries, "bytes": size}))
+    if isinstance(device.identity, Identity) and isinstance(device.stored, TapmeshError) and is_ready(checks):
+        checks.append(from_error("stores", device.stored))
     return checks
 
 
@@ -181,7 +188,7 @@ def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
     """Check the wall clock. Never BAD, because a device can sell with a wrong one."""
     shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(device.now_s))
     facts = {"unix_s": device.now_s}
-    todo = "set the clock (timedatectl set-time): receipts and time-based prices depend on it"
+    todo = "set the clock (sudo date -s 'YYYY-MM-DD HH:MM'): receipts and time-based prices depend on it"
     warning = clock_warning(device.now_s)
     if warning is not None:
         return [Diagnosis("clock", Severity.REMARK, warning, todo, facts)]

@@ -38,6 +38,7 @@ from mesh.shell.net.mdns import (
 )
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.probe import Prober, ProbeResult, ProbeVerdict
+from mesh.shell.service.program import UnknownZone, choose_zone
 from mesh.shell.service.status_socket import connect_status
 from mesh.shell.system.output import Json
 
@@ -88,7 +89,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
         identity.root.venue_id.hex()[:16], identity.certificate.node if device.running else "", "", 1
     )
     revoked = () if isinstance(device.stored, TapmeshError) else device.stored.revocations.serials()
-    zone = _status(device).get("zone") or settings.text("zone") or _only_zone(device)
+    zone = _status(device).get("zone") or _configured_zone(device, settings.text("zone"), identity)
     prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, device))
     problem = no_network_reason(local_addresses, interfaces)
     try:
@@ -113,9 +114,11 @@ def _status(device: ExaminedDevice) -> dict[str, Any]:
     return {}
 
 
-def _only_zone(device: ExaminedDevice) -> str | None:
-    document = None if isinstance(device.stored, TapmeshError) else device.stored.config
-    return document.zones[0] if document is not None and len(document.zones) == 1 else None
+def _configured_zone(device: ExaminedDevice, requested: str | None, identity: Identity) -> str | None:
+    with suppress(UnknownZone):
+        config = None if isinstance(device.stored, TapmeshError) else device.stored.config
+        return choose_zone(requested, config, identity.certificate)
+    return None
 
 
 def _may_be_linked(device: ExaminedDevice, peer: DeviceCertificate) -> bool:
@@ -172,7 +175,7 @@ def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
     }
     if not results:
         text = f"no other device of this {'zone' if survey.discovered else 'venue'} was discovered"
-        todo = f"if another device is running nearby: {_ISOLATION}. This device can still sell alone"
+        todo = f"this is normal for the first device, which works alone. If another is running nearby, {_ISOLATION}"
         return Diagnosis("peers", Severity.REMARK, text, todo, facts)
     findings = [
         f"{address}: {probe.detail}" for address, probe in results.items() if probe.verdict is not ProbeVerdict.OK

@@ -64,12 +64,17 @@ async def open_listeners(
     except (socket.gaierror, trio.TooSlowError):
         cause = "the name cannot be resolved"
     except OSError as error:
-        if error.errno not in {errno.EADDRNOTAVAIL, errno.ENODEV}:
+        if not is_missing_address(error):
             raise
         cause = "no network interface has this address"
     port = port or _free_port()
     report(f"no network at {host} yet ({cause}); sales continue, and port {port} opens when the address is available")
     return [PendingListener(host, port, backlog, lambda: report(f"{host} is available: port {port} is open"))], port
+
+
+def is_missing_address(error: OSError) -> bool:
+    """Return True if binding failed because the machine lacks the address, which may be temporary."""
+    return isinstance(error, socket.gaierror) or error.errno in {errno.EADDRNOTAVAIL, errno.ENODEV}
 
 
 def _free_port() -> int:

@@ -16,6 +16,7 @@ from mesh.core.device_name import plain_name
 from mesh.core.ledger_address import parse_ledger_address
 from mesh.entries.rules import RULES_REISSUE_CODE
 from mesh.errors import LocalError
+from mesh.shell.office.seller import require_fiscal_vat_number
 from mesh.shell.office.venue import allow_small_chips, edit_document, upgrade_rules
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
 from mesh.views.config.document import VenueConfig
@@ -76,6 +77,8 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
     # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
     if {change.cap, change.rounding, change.fiscal, change.large_top_up, change.guest_page, change.ledger} != {None}:
         fields |= _changed_fields(change, await edit_document(venue, ConfigEdit()))
+    if change.seller or change.fiscal is not None:
+        require_fiscal_vat_number(await edit_document(venue, ConfigEdit()), change.fiscal, change.seller)
     if change.allow_ntag:
         await allow_small_chips(venue)
     if change.newest_rules:

@@ -21,11 +21,11 @@ class DeviceDirectory(click.Path[Path]):
     def convert(self, value: str | os.PathLike[str], param: click.Parameter | None, ctx: click.Context | None) -> Path:
         directory = super().convert(value, param, ctx)
         try:
-            owner = _user_name(directory.stat().st_uid)
+            owner = user_name(directory.stat().st_uid)
         except OSError:
             return directory  # The command itself reports a missing directory.
         if not os.access(directory, os.R_OK | os.X_OK):
-            user = _user_name(os.geteuid())
+            user = user_name(os.geteuid())
             self.fail(
                 f"{directory} belongs to {owner}, but this command runs as {user}. Run it as {owner}, or change the "
                 f"owner: 'sudo chown -R {user} {directory}'. Nothing was changed",
@@ -35,7 +35,7 @@ class DeviceDirectory(click.Path[Path]):
         return directory
 
 
-def _user_name(uid: int) -> str:
+def user_name(uid: int) -> str:
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:

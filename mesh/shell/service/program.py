@@ -413,7 +413,7 @@ def require_role(certificate: DeviceCertificate, role: Role) -> None:
 def choose_zone(requested: str | None, config: VenueConfig | None, certificate: DeviceCertificate) -> str:
     """Return the requested zone, else the one in the device list, else the only one. Raises :class:`UnknownZone`."""
     if requested is not None:
-        _require_zone_name(requested)
+        require_zone_name(requested)
         return requested
     if config is not None and (zone := config.zone_of(certificate.name)) is not None:
         return zone
@@ -425,14 +425,14 @@ def choose_zone(requested: str | None, config: VenueConfig | None, certificate: 
     raise UnknownZone(f"no zone is configured for this device. Pass --zone NAME ({choice}); nothing was started")
 
 
-def _require_zone_name(zone: str) -> None:
+def require_zone_name(zone: str) -> None:
     if not 1 <= len(zone) <= ZONE_CHARS_MAX or not zone.isprintable():
         raise UnknownZone(f"a zone name must have 1 to {ZONE_CHARS_MAX} printable characters; nothing was changed")
 
 
 def check_zone(device: Device, zone: str, output: Output) -> None:
     """Raise :class:`UnknownZone` for an invalid name, and warn about a zone that the venue does not define."""
-    _require_zone_name(zone)
+    require_zone_name(zone)
     zones = _zones(device)
     if zones and zone not in zones:
         text = (

@@ -23,8 +23,8 @@ class StoreMissing(StoreDamaged):
     """own.db existed before, but is now missing or empty."""
 
 
-def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
-    """Open and check own.db, creating it only on the device's first start. Raises :class:`StoreDamaged`."""
+def require_not_lost(path: Path) -> None:
+    """Raise :class:`StoreMissing` if own.db existed before."""
     marker = path.with_name(path.name + MARKER_SUFFIX)
     if marker.exists() and is_missing_or_empty(path):
         raise StoreMissing(
@@ -32,6 +32,12 @@ def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
             "has not reached another device yet: restore it together with its -wal file. If it is permanently lost, "
             f"delete {marker.name}: the device then starts with an empty store, and its replicated sales stay valid"
         )
+
+
+def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
+    """Open and check own.db, creating it only on the device's first start. Raises :class:`StoreDamaged`."""
+    require_not_lost(path)
+    marker = path.with_name(path.name + MARKER_SUFFIX)
     with explain_own_damage(path):
         store = BatchStore(path, Durability.POWER_CUT, vfs=vfs)
         try:

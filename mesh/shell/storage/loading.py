@@ -91,7 +91,7 @@ def load_stores(
     geneses: dict[bytes, Genesis] = {}
     for replay in own_replays + replays:
         log = replay.log
-        with _explain_damage(replay, is_own=replay.store is own):
+        with explain_log_damage(replay, is_own=replay.store is own):
             geneses[log.log_id] = genesis = parse_genesis(log.genesis, device.root)
             if replay.covered.branches:
                 device.application.open_log(log.log_id, genesis)
@@ -99,7 +99,7 @@ def load_stores(
     effects += replay_retained(device.node, device.application, coverage, geneses)
     for replay in own_replays + replays:
         log_id, genesis = replay.log.log_id, geneses[replay.log.log_id]
-        with _explain_damage(replay, is_own=replay.store is own):
+        with explain_log_damage(replay, is_own=replay.store is own):
             for batch in replay.batches():
                 device.application.fold(batch, genesis, device.node.untrusted_from.get(log_id))
                 coverage.add(batch, genesis)
@@ -127,7 +127,7 @@ def replay_retained(
 
 
 @contextmanager
-def _explain_damage(replay: LogReplay, *, is_own: bool) -> Iterator[None]:
+def explain_log_damage(replay: LogReplay, *, is_own: bool) -> Iterator[None]:
     path = replay.store.path
     with explain_own_damage(path) if is_own else explain_replica_damage(path):
         try:

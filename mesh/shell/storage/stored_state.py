@@ -23,9 +23,10 @@ from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.node import Node
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
-from mesh.shell.storage.loading import replay_retained
+from mesh.shell.storage.loading import explain_log_damage, replay_retained
 from mesh.shell.storage.replay import LogReplay, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.store_file import StoreDamaged
 from mesh.views.device_views import DeviceViews
 
 
@@ -45,6 +46,8 @@ class StoredState:
         self.geneses: dict[bytes, Genesis] = {}
         self.last_ms: dict[bytes, int] = {}
         """The time of each log's newest entry."""
+        self.corrupt_logs: list[StoreDamaged] = []
+        """For each log that was skipped, the error with which a program would refuse to start."""
         coverage = Coverage(self.views)
         logs = {name: store.logs() for name, store in stores.items()}
         if OWN_FILE in logs and REPLICA_FILE in logs:
@@ -61,12 +64,12 @@ class StoredState:
                 self._apply_effects(self._node.restore_revocation(body))
         for name, of_store in replays.items():
             for replay in of_store:
-                with suppress(PeerError):  # Skip invalid logs; 'tapmesh log verify' reports them.
+                with self._skipping_corrupt(replay, name):
                     self._open_log(replay, parse_genesis(replay.log.genesis, root), is_own=name == OWN_FILE)
         self._apply_effects(replay_retained(self._node, self.views, coverage, self.geneses))
         for name, of_store in replays.items():
             for replay in (replay for replay in of_store if replay.log.log_id in self.geneses):
-                with suppress(PeerError):
+                with self._skipping_corrupt(replay, name):
                     self._read_log(stores[name], replay)
 
     def fold_money(self, serial: int | None = None) -> None:
@@ -90,6 +93,17 @@ class StoredState:
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
         """Yield the stored entries in a range of seqs. The branches of a fork follow one another."""
         return self._replays[log_id].read(first_seq, last_seq)
+
+    @contextmanager
+    def _skipping_corrupt(self, replay: LogReplay, file: str) -> Iterator[None]:
+        try:
+            yield
+        except PeerError as error:
+            try:
+                with explain_log_damage(replay, is_own=file == OWN_FILE):
+                    raise error
+            except StoreDamaged as damage:
+                self.corrupt_logs.append(damage)
 
     def _open_log(self, replay: LogReplay, genesis: Genesis, *, is_own: bool) -> None:
         log = replay.log

@@ -63,8 +63,12 @@ def is_locked(directory: Path) -> bool:
     return _is_held(directory / _LOCK_FILE, fcntl.LOCK_SH)
 
 
+def is_shared(directory: Path) -> bool:
+    return _is_held(directory / _SHARED_FILE, fcntl.LOCK_SH)
+
+
 def _wait_for_turn(directory: Path, descriptor: int) -> bool:
-    if not _is_held(directory / _SHARED_FILE, fcntl.LOCK_SH):
+    if not is_shared(directory):
         return False
     with _open(directory / _WAITING_FILE) as waiting:
         fcntl.flock(waiting, fcntl.LOCK_SH)
@@ -97,7 +101,13 @@ def _try_lock(descriptor: int, mode: int) -> bool:
 
 @contextmanager
 def _open(path: Path) -> Iterator[int]:
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except PermissionError as error:
+        raise LocalError(
+            f"cannot open {path}: permission denied. A command that ran with sudo may have created it. Nothing was "
+            f"changed. 'tapmesh doctor --dir {path.parent}' shows how to repair the permissions"
+        ) from error
     try:
         yield descriptor
     finally:

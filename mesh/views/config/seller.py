@@ -30,7 +30,10 @@ def missing_seller_warning(config: VenueConfig | None) -> str | None:
     """Return a warning if the venue reports to a fiscal API and its receipts lack required details."""
     if config is None or config.fiscal is None:
         return None
-    missing = ", ".join(option for field, option in SELLER_OPTIONS.items() if not getattr(config, field))
+    # Another office may have set a foreign VAT number concurrently, or run an older version.
+    stated = {field: getattr(config, field) for field in SELLER_OPTIONS}
+    stated["vat_number"] = (config.vat_number or "").startswith("FR")
+    missing = ", ".join(option for field, option in SELLER_OPTIONS.items() if not stated[field])
     if not missing:
         return None
     return (

@@ -29,7 +29,7 @@ def desk(tmp_path, new_office, monkeypatch):
     shutil.rmtree(venue / "authority/here")
     with GuestEvent(tmp_path, (venue, new_office[1])) as event:
         desk = Desk(event)
-        reached = SimpleNamespace(reached=["Gate"], summary="Published.")
+        reached = SimpleNamespace(reached=["Gate"], summary="Published.", warnings=[])
         for name in ("fetch_entries", "sync_with_devices"):
             monkeypatch.setattr(cli, name, lambda *arguments, **options: reached)
         monkeypatch.setattr(cli, "connect_office", lambda *_: DirectoryOffice(venue, lambda: None, desk.ledger_heads))

@@ -40,7 +40,7 @@ def test_limits_mark_defaults_and_say_that_a_change_is_not_published(tmp_path):
     assert "Not published" not in tapmesh("venue", "limits", *venue)
     words = " ".join(tapmesh("venue", "limits", *venue, "--ceiling", "120").split())
     assert "EUR 120.00 --ceiling" in words and "EUR 500.00 (default) --top-up-cap" in words
-    assert "Not published yet. Run: tapmesh venue publish" in words
+    assert "Not published yet. No device is enrolled" in words
 
 
 def test_two_hundred_devices_are_all_named_on_one_screen():
