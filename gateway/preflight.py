@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
+from dataclasses import fields, replace
 from typing import Final
 
 from gateway import cli
+from gateway.forwarding.plan import plan_gateway
 from gateway.upstreams.addresses import parse_upstreams
 from mesh.core.kinds import Role
+from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service.preflight import Parameters, Port, Preflight, check_device_program
+from mesh.shell.service.program import ProgramOptions
 
 
 def _check(parameters: Parameters) -> list[Port]:
-    return check_device_program(parameters, role=Role.GATEWAY)
+    ports = check_device_program(parameters, role=Role.GATEWAY)
+    names = parameters.keys() & {option.name for option in fields(ProgramOptions)}
+    options = ProgramOptions(**{name: parameters[name] for name in names})
+    plan = plan_gateway(options, read_device_certificates(options.directory)[1].roles, parameters["ledger_listen"])
+    if plan.ledger is None:
+        return ports
+    from gateway.settlement.preflight import check_shop  # noqa: PLC0415  (other gateways need no ledger code)
+
+    address = replace(plan.ledger, port=0) if plan.has_default_port else plan.ledger
+    return [*ports, Port("ledger_listen", address, waits_for_address=False), *check_shop(parameters)]
 
 
 PREFLIGHT: Final = Preflight(cli.run, _check, {"upstreams": lambda urls, directory: parse_upstreams(urls)})

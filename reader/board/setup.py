@@ -25,7 +25,8 @@ from reader.board.device import BOARD_SETTINGS, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
 from reader.board.plan import Changes, Settings
 from reader.chips.radio import NO_DEVICE
-from reader.screen.page_server import KEY_FILE, LAUNCH_FILE, LOOPBACK
+from reader.screen.loopback import KEY_FILE, LOOPBACK
+from reader.screen.page_server import LAUNCH_FILE
 
 START_S_MAX: Final = 300.0
 """After an upgrade, a device may have to rebuild its checkpoint."""

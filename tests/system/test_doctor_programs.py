@@ -35,10 +35,25 @@ ROLES = {
     "gateway": ["gateway"],
     "courier": ["courier"],
     "settlement": ["settlement"],
+    "combined": ["gateway", "settlement"],
     "node": ["manager"],
 }
 ABSENT = "192.0.2.7"
 """An address that this machine lacks. It is only ever bound."""
+SAMPLE = {
+    "reader: starts",
+    "reader: both use port",
+    "reader: not a printer address",
+    "gateway: starts",
+    "gateway: ('ledger_listen') is in use",
+    "courier: needs the network",
+    "node: is corrupt",
+    "settlement: has version 9",
+    "fiscal: API key",
+    "dashboard: is empty",
+    "guest-page: does not exist",
+}
+"""Each case starts a process, so the others run only in the soak tests."""
 
 
 def write(name, text, mode=0o600):
@@ -73,7 +88,8 @@ def fiscal_setup(key):
 def case(program, problem, change=None, *, device=None, options=(), **settings):
     """`problem` is a phrase in doctor's diagnosis, or None if the program starts. `device` is another's directory."""
     values = (program, device, options, settings, change, problem)
-    return pytest.param(*values, id=f"{program}: {problem or 'starts'}")
+    name = f"{program}: {problem or 'starts'}"
+    return pytest.param(*values, id=name, marks=pytest.mark.full if name in SAMPLE else pytest.mark.soak)
 
 
 CASES = [
@@ -97,9 +113,14 @@ CASES = [
     case("reader", "schema version 9", sql("own.db", "PRAGMA user_version=9")),
     case("node", "is corrupt", sql("replica.db", "UPDATE run SET entries = x'00'")),
     case("reader", "chmod 600", lambda directory: (directory / "link.key").chmod(0o644)),
-    case("gateway", None, upstream="https://127.0.0.1:9"),
-    case("gateway", "not as gateway", device="reader", upstream="https://127.0.0.1:9"),
-    case("gateway", "('listen') is in use", listen="127.0.0.1:{busy}", upstream="https://127.0.0.1:9"),
+    case("gateway", None),
+    case("gateway", None, device="combined", ledger_listen="127.0.0.1:0", shop="0"),
+    case("gateway", "('ledger_listen') is in use", device="combined", ledger_listen="127.0.0.1:{busy}"),
+    case("gateway", "not an address of this machine", device="combined", listen=f"{ABSENT}:0"),
+    case("gateway", "no ledger in it", write("settlement.db", ""), device="combined", ledger_listen="127.0.0.1:0"),
+    case("gateway", "no zone is configured", device="combined", zone=None),
+    case("gateway", "not as gateway", device="reader"),
+    case("gateway", "('listen') is in use", listen="127.0.0.1:{busy}"),
     case("courier", None),
     case("courier", "needs the network", network=False),
     case("node", None, listen=f"{ABSENT}:0"),
@@ -189,7 +210,6 @@ def starts(words):
         return False
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("program", "device", "options", "settings", "change", "problem"), CASES)
 def test_doctor_is_ready_exactly_if_the_program_starts(  # noqa: PLR0917
     home, tmp_path, busy, program, device, options, settings, change, problem
@@ -205,7 +225,7 @@ def test_doctor_is_ready_exactly_if_the_program_starts(  # noqa: PLR0917
     command = [program, *(() if program == "dashboard" else ("run",)), *map(fill, options)]
     if program == "guest-page":
         command += ["--settings", str(home / "page.json"), "--listen", "127.0.0.1:0"]
-    is_implied = not options and (device is None or (program == "fiscal" and change is not None))
+    is_implied = not options and (device in {None, "combined"} or (program == "fiscal" and change is not None))
 
     found = problems(directory, *(() if is_implied else command))
     assert problem in found if problem else found == "", found

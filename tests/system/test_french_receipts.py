@@ -112,4 +112,5 @@ def test_released_register_prints_a_foreign_vat_number(tmp_path):
         bar.start(printer.option, nfc=False)
         bar.request("float 0", "drawer")
         sell(bar, 3)
-        assert "VAT number CHE-107.787.577 MWST" in printer.print(bar, "print")
+        bar.request("print", "receipt")
+        assert "VAT number CHE-107.787.577 MWST" in printer.paper("TOTAL")

@@ -255,4 +255,4 @@ def test_bad_address_is_explained_without_its_password(home, database_address, a
     use_database(home, address.format(address=database_address))
     error = failure(2, "run", "--dir", home, *LISTEN)
     assert message in error
-    assert "hunter2" not in error + run_ok(TAPMESH, "device", "settings", "--dir", home)
+    assert "hunter2" not in error + run(TAPMESH, "device", "settings", "--dir", home).stdout

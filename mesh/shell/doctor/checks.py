@@ -9,11 +9,12 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from mesh.core.kinds import Role
 from mesh.core.revocation import Revocations
@@ -22,11 +23,14 @@ from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.devices.sealed_keys import load_link_seed
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.service.settings import DeviceSettings, SettingValue, read_settings
+from mesh.shell.service.status_socket import connect_status
 from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.output import Json
 from mesh.views.config.document import VenueConfig
 from mesh.views.membership.chip_keys import ChipKeyring
 from mesh.views.membership.devices import DevicesView
+
+_STATUS_S_MAX: Final = 3.0
 
 
 class Severity(Enum):
@@ -136,6 +140,13 @@ DoctorCheck: TypeAlias = Callable[[ExaminedDevice], list[Diagnosis]]
 def from_error(name: str, error: TapmeshError) -> Diagnosis:
     """Convert an error to a diagnosis. Its message already includes the remedy."""
     return Diagnosis(name, Severity.BAD, str(error), storage=isinstance(error, StorageError))
+
+
+def program_status(device: ExaminedDevice) -> dict[str, Any]:
+    """Return the current status of the running program; empty if none answers."""
+    with suppress(TapmeshError), connect_status(device.directory, _STATUS_S_MAX) as program:
+        return program.request()
+    return {}
 
 
 def read_lock_owner(directory: Path) -> str | None:

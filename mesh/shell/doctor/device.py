@@ -22,7 +22,15 @@ from mesh.core.kinds import Role
 from mesh.core.text import format_count, printable
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.devices.sealed_keys import MISSING_KEY_ALERT
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error, is_ready
+from mesh.shell.doctor.checks import (
+    Diagnosis,
+    ExaminedDevice,
+    Severity,
+    StoreSummary,
+    from_error,
+    is_ready,
+    program_status,
+)
 from mesh.shell.identity.enrolment import REQUEST_FILE
 from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
 from mesh.shell.service.notice_text import roles, roles_text
@@ -106,6 +114,9 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
     try:
         chosen = choose_zone(zone, document, device.identity.certificate)
     except UnknownZone as error:
+        if zone is None and (current := program_status(device).get("zone")):
+            text = f"zone {current}, which only the running program's options or environment give"
+            return [Diagnosis("settings", Severity.REMARK, text, todo, facts)]
         text = "no zone is configured for this device" if zone is None else str(error)
         return [Diagnosis("settings", Severity.BAD, text, todo, facts)]
     if zones and chosen not in zones:

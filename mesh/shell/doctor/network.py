@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from zeroconf import ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
 
@@ -23,7 +23,7 @@ from mesh.core.text import format_count
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError, TapmeshError
 from mesh.limits import DISCOVERED_NAMES_MAX
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity
+from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, program_status
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.discovery import SERVICE_TYPE, NodeAnnouncement, PeerFound, parse_peer, request_service
 from mesh.shell.net.duplicate_identity import duplicate_alert
@@ -39,7 +39,6 @@ from mesh.shell.net.mdns import (
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.probe import Prober, ProbeResult, ProbeVerdict
 from mesh.shell.service.program import UnknownZone, choose_zone
-from mesh.shell.service.status_socket import connect_status
 from mesh.shell.system.output import Json
 
 PROBE_TYPE: Final = "_tapmesh-probe._tcp.local."
@@ -47,7 +46,6 @@ LISTEN_S: Final = 3.0
 """A starting node is discovered within 1.3 s; a running node responds to a query immediately."""
 PROBES_AT_ONCE: Final = 8
 """Discovered devices are tested in batches of this size, until a batch has a usable one."""
-STATUS_S_MAX: Final = 3.0
 _ISOLATION: Final = (
     "the network may use client isolation: disable it in the access point, or connect a gateway to the access point by "
     'cable. If only multicast is blocked, pass --peer ADDRESS:PORT or set peer = ["..."] in device.toml'
@@ -89,7 +87,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
         identity.root.venue_id.hex()[:16], identity.certificate.node if device.running else "", "", 1
     )
     revoked = () if isinstance(device.stored, TapmeshError) else device.stored.revocations.serials()
-    zone = _status(device).get("zone") or _configured_zone(device, settings.text("zone"), identity)
+    zone = program_status(device).get("zone") or _configured_zone(device, settings.text("zone"), identity)
     prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, device))
     problem = no_network_reason(local_addresses, interfaces)
     try:
@@ -101,17 +99,10 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
         return [Diagnosis("network", Severity.BAD, f"no network available for discovery ({problem})", todo)]
     checks = [_check_addresses(local_addresses), _check_multicast(survey, peers), _check_peers(survey, peers)]
     duplicates = [address for address, result in survey.probes.items() if result.verdict is ProbeVerdict.OWN_IDENTITY]
-    if duplicates and not device.running and not _status(device):  # A running program reports duplicates itself.
+    if duplicates and not device.running and not program_status(device):  # A running program reports duplicates itself.
         alert = duplicate_alert(identity.certificate.name, f"the other is at {duplicates[0]}", is_own=True)
         checks.append(Diagnosis(alert.code, Severity.BAD, alert.text, alert.todo))
     return checks
-
-
-def _status(device: ExaminedDevice) -> dict[str, Any]:
-    """Return the current status of the running program; empty if none answers."""
-    with suppress(TapmeshError), connect_status(device.directory, STATUS_S_MAX) as program:
-        return program.request()
-    return {}
 
 
 def _configured_zone(device: ExaminedDevice, requested: str | None, identity: Identity) -> str | None:
@@ -122,7 +113,7 @@ def _configured_zone(device: ExaminedDevice, requested: str | None, identity: Id
 
 
 def _may_be_linked(device: ExaminedDevice, peer: DeviceCertificate) -> bool:
-    linked = _status(device).get("peers")
+    linked = program_status(device).get("peers")
     if linked is None:
         return device.running is not None
     return any(link["serial"] == str(peer.serial) for link in linked)
