@@ -20,7 +20,7 @@ from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json
 from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import fetch_entries, network_options, Publication, report_publication, sync_with_devices
+from mesh.commands.publish import Publication, fetch_entries, network_options, report_publication, sync_with_devices
 from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
