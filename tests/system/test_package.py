@@ -18,6 +18,7 @@ pytestmark = pytest.mark.full
 
 PACKAGES = ("mesh", "reader", "gateway")
 # Runs the install script twice on throwaway overlays, in a private mount namespace that hides the service manager.
+# The second run sees a mock of systemd but no udev, as in a container.
 INSTALL_IN_OVERLAYS = """
 mount -t tmpfs tmpfs "$1"
 for name in etc usr var; do
@@ -26,7 +27,10 @@ for name in etc usr var; do
 done
 mount -t tmpfs tmpfs /run
 sh "$2"
-sh "$2"
+mkdir -p /run/systemd/system "$1/mocks"
+for program in systemctl modprobe; do ln -s /bin/true "$1/mocks/$program"; done
+ln -s /bin/false "$1/mocks/udevadm"
+PATH="$1/mocks:$PATH" sh "$2"
 stat --format=%U /var/lib/tapmesh
 find "$1" -type f -printf '/%P\\n'
 """
@@ -105,6 +109,7 @@ def test_install_script_creates_the_user_the_units_and_their_manuals(
     assert owner == "tapmesh"
     assert {"/etc/modprobe.d/tapmesh-nfc.conf", "/etc/udev/rules.d/60-tapmesh-nfc.rules"} <= set(written)
     assert "/usr/share/polkit-1/rules.d/60-tapmesh-pcsc.rules" in written
+    assert "/usr/share/doc/tapmesh/pictures/office.png" in written
     for unit in (TREE / "packaging" / "systemd").glob("tapmesh-*"):
         manuals = re.findall(r"Documentation=file:(\S+)", unit.read_text(encoding="utf-8"))
         assert {f"/etc/systemd/system/{unit.name}", *manuals} <= set(written)

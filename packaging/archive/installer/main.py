@@ -44,8 +44,11 @@ class Installation:
         except (Failed, OSError, KeyboardInterrupt) as error:
             cause = "it was interrupted." if isinstance(error, KeyboardInterrupt) else error
             raise Failed(f"tapmesh {self._archive.version} was not installed: {cause}\n{self._roll_back()}") from error
-        self._versions.remove_unused()
-        self._versions.replace_pip_installation()
+        try:
+            self._versions.remove_unused()
+            self._versions.replace_pip_installation()
+        except OSError as error:
+            say(f"Warning: the old version could not be removed: {error}")
         self._report(new)
 
     def _refuse_downgrade(self) -> None:
@@ -162,5 +165,8 @@ def main() -> int:
         return 2
     except (Failed, OSError) as failure:
         sys.stderr.write(f"{failure}\n")
+        return 1
+    except KeyboardInterrupt:
+        sys.stderr.write("Interrupted. Run this script again.\n")
         return 1
     return 0
