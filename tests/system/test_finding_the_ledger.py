@@ -62,8 +62,13 @@ def sales_minor(directory):
 
 
 def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_path, stack):
+    """The bar runs the last release, which must accept the new configuration fields and this signer."""
     office = create_office(tmp_path / "event")
-    both, bar = enrol(office, "Gate", "gateway", "settlement"), Reader(enrol(office, "Bar", "reader", "till"), stack)
+    run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:1")  # The gateway's own ledger takes precedence.
+    both, directory = enrol(office, "Gate", "gateway", "settlement"), tmp_path / "bar"
+    roles = ("--role=reader", "--role=till")
+    run_ok(VENUE, "enrol", "Käsebar", *roles, "--zone=north", "--venue", office, "--device", directory)
+    bar = Reader(directory, stack, unpack(RELEASES[-1], tmp_path / "release"))
     gateway = start_gateway(stack, both, *OWN_LEDGER)
     restart = (*OWN_LEDGER, "--listen", f"{HOST}:{port_of(gateway)}")
     bar.start(peer_option(gateway))
@@ -109,12 +114,14 @@ def test_gateway_finds_a_late_ledger_among_false_announcements_and_follows_it(tm
         with start_settlement(ledger, *MDNS) as service:
             assert gateway.until("ledger")["address"] == service.until("ready")["address"]
             settle(bar, order)
+            assert str(trio.run(partial(find_ledger, office, HOST, mdns=True))) == service.first("ready")["address"]
     assert sales_minor(ledger) == 400
     status = live_status(gate)
     assert len(status["upstreams"]) == 1 and not status["warnings"] and not status["faults"]
     assert not [line for line in gateway.seen if line["event"] == "ledger"][2:]
 
 
+@pytest.mark.soak
 def test_gateway_feeds_every_ledger_until_one_is_revoked_and_the_office_finds_the_other(tmp_path, stack):
     office = create_office(tmp_path / "event")
     ledgers = [enrol(office, name, "settlement") for name in ("Old", "New")]
@@ -148,14 +155,3 @@ def test_running_gateway_follows_the_address_in_the_venue_configuration(tmp_path
             run_ok(VENUE, "publish", "--venue", office, "--no-mdns", "--interface", HOST, peer_option(bar.program))
             settle(bar, order)
     assert sales_minor(ledger) == 400
-
-
-def test_released_reader_accepts_the_new_fields_and_a_combined_devices_acknowledgements(tmp_path, stack):
-    office = create_office(tmp_path / "event")
-    run_ok(VENUE, "edit", "--venue", office, "--ledger", "ledger.example")
-    both, directory = enrol(office, "Gate", "gateway", "settlement"), tmp_path / "bar"
-    roles = ("--role=reader", "--role=till")
-    run_ok(VENUE, "enrol", "Käsebar", *roles, "--zone=north", "--venue", office, "--device", directory)
-    bar = Reader(directory, stack, unpack(RELEASES[-1], tmp_path / "release"))
-    bar.start(peer_option(start_gateway(stack, both, *OWN_LEDGER)))
-    settle(bar, "topup 20")
