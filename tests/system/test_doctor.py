@@ -144,7 +144,7 @@ def test_device_that_waits_for_its_certificate_says_so(bar: Path) -> None:
         (lambda bar: (bar / "device.toml").write_text('zoen = "north"'), "settings", "did you mean 'zone'?"),
         (lambda bar: (bar / "device.toml").write_text('zone = "nroth"'), "settings", "not in the venue configuration"),
         (lambda bar: (bar / "device.toml").write_text('upstream = "shop.example"'), "upstream", "json+https://"),
-        (lambda bar: (bar / "device.toml").unlink(), "settings", "no zone is configured"),
+        (lambda bar: [(bar / name).unlink() for name in ("device.toml", "replica.db")], "settings", "no zone is"),
         (lambda bar: (bar / "replica.db").unlink(), "venue", "no venue configuration"),
     ],
 )

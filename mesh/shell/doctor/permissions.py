@@ -14,7 +14,7 @@ from typing import Final
 from mesh.core.text import printable
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity
 from mesh.shell.service.device_directory import user_name
-from mesh.shell.service.settings import machine_file
+from mesh.shell.service.settings import board_file, machine_file
 
 _WRITTEN_SUFFIXES: Final = frozenset({".db", ".db-wal", ".db-shm"})
 _NAMES_SHOWN: Final = 5
@@ -35,7 +35,7 @@ def check_permissions(device: ExaminedDevice) -> list[Diagnosis]:
         quoted = shlex.quote(str(directory))
         todo = f"sudo chown -R {user}: {quoted} && sudo chmod -R u+rwX {quoted}"
         checks.append(Diagnosis("permissions", Severity.BAD, f"the user {user} lacks access to {listed}", todo))
-    if not _is_usable(shared := machine_file(), uid, groups):
+    for shared in (path for path in (board_file(), machine_file()) if not _is_usable(path, uid, groups)):
         todo = f"sudo chmod 644 {shlex.quote(str(shared))}"
         checks.append(Diagnosis("permissions", Severity.BAD, f"the user {user} cannot read {shared}", todo))
     return checks
