@@ -17,6 +17,7 @@ from mesh.errors import TapmeshError
 from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
 from mesh.shell.join.client import DeviceMismatch, join_venue
+from mesh.shell.join.stream import ConnectionLost
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.settings import SETTINGS_FILE, read_settings_file
 from mesh.shell.storage.bootstrap import SAVED_BOOTSTRAP_FILE
@@ -106,6 +107,8 @@ class BoardDevice:
                 raise BoardError(
                     f"this board {current}, and the code is for a different one. To replace it, {_NEXT_EVENT}"
                 ) from failure
+            case ConnectionLost() if name is None:
+                raise ConnectionLost(f"{failure}. Repeat this command with the same code") from failure
             case _:
                 if name is not None:
                     self.machine.say(

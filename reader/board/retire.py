@@ -19,7 +19,7 @@ from mesh.translations import LANGUAGES
 from reader.board import access_point, kiosk, plan
 from reader.board.device import BOARD_SETTINGS, MACHINE_SETTINGS, STATE, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
-from reader.board.unsettled import Findings, examine
+from reader.board.unsettled import Findings, examine, is_backend
 
 _NEXT = "For the next event, run: sudo tapmesh board setup CODE"
 
@@ -38,10 +38,14 @@ def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) 
             device.saved_settings(), own[device.directory / SETTINGS_FILE], frozenset(LANGUAGES)
         )
         machine.give_to_service_user(device.directory)
+        if not force:
+            _require_backends_checkable(device)
         _require_settled(device, with_ledger=with_ledger, force=force)
         with _stopped(device):
             findings = _require_settled(device, with_ledger=with_ledger, force=force)
-        machine.disable([*access_point.units(machine), *device.units.all()][::-1])
+        # An access point that the owner configured by hand keeps running, because 'board setup' would not restart it.
+        wifi = access_point.units(machine) if kept.get("phones") == access_point.PHONES else []
+        machine.disable([*wifi, *device.units.all()][::-1])
         machine.write(BOARD_SETTINGS, plan.render_settings(kept))
         target = _move_aside(device)
     for note in findings.notes:
@@ -52,6 +56,17 @@ def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) 
         machine.say(f"Warning: {obstacle.problem}.")
     machine.say(f"The event's data and keys are in {target}. Nothing was deleted.")
     machine.say(f"Retired{' with unfinished business: keep that directory' if findings.obstacles else ''}. {_NEXT}")
+
+
+def _require_backends_checkable(device: BoardDevice) -> None:
+    """Only a running program knows what its backends lack."""
+    upstream = device.effective_settings(device.saved_settings()).get("upstream")
+    upstreams = upstream if isinstance(upstream, list) else [str(upstream)]
+    if any(map(is_backend, upstreams)) and not device.machine.is_serving(device.directory):
+        raise BoardError(
+            "this board forwards to a backend, and must be running to tell whether that has every sale. Run 'sudo "
+            "tapmesh board setup', then repeat this command. Nothing was changed"
+        )
 
 
 def _require_settled(device: BoardDevice, *, with_ledger: bool, force: bool) -> Findings:

@@ -67,6 +67,11 @@ def examine(directory: Path, *, with_ledger: bool) -> Findings:
     return findings
 
 
+def is_backend(upstream: str) -> bool:
+    """Return False for the address of a settlement service."""
+    return upstream.startswith(("json+", "sales+", "postgres"))
+
+
 def _examine_logs(state: StoredState, certificate: DeviceCertificate, findings: Findings) -> None:
     revoked, config = state.views.trust.revocations, state.views.venue.document()
     own = others = MoneyAtRisk()
@@ -124,7 +129,7 @@ def _undelivered(directory: Path) -> Iterator[Obstacle]:
     """Report the backends that a running program has yet to serve. The acknowledgements speak for the ledger."""
     with suppress(NotRunning, NoStatusResponse), connect_status(directory, _STATUS_S_MAX) as program:
         for upstream in program.request().get("upstreams") or ():
-            if upstream["remaining"] and upstream["upstream"].startswith(("json+", "sales+", "postgres")):
+            if upstream["remaining"] and is_backend(upstream["upstream"]):
                 problem = f"{upstream['upstream']} has yet to receive {format_count(upstream['remaining'], 'record')}"
                 yield Obstacle(problem, "Keep this board running until that backend is reachable")
 

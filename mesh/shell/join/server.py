@@ -55,7 +55,9 @@ class JoinServer:
     output: Output
     guard: JoinGuard = field(default_factory=JoinGuard)
     changed: trio.Event = field(default_factory=trio.Event)
-    """Set when a device joins."""
+    """Set when a request has been answered, or has failed."""
+    answering: int = 0
+    """The number of requests in progress. A code counts as used before its device has the response."""
     _issuing: trio.Lock = field(default_factory=trio.Lock)
 
     async def serve(self, stream: trio.SSLStream[trio.SocketStream]) -> None:
@@ -84,6 +86,16 @@ class JoinServer:
         await connection.send(join.encode_assignment(assignment), timeout_s=limits.JOIN_STEP_S_MAX)
         data = await connection.receive(bytes_max=limits.REQUEST_BYTES_MAX, timeout_s=limits.JOIN_STEP_S_MAX)
         request = parse_request(data)
+        self.answering += 1
+        try:
+            await self._answer(connection, address, assignment, request)
+        finally:
+            self.answering -= 1
+            self.changed.set()
+
+    async def _answer(
+        self, connection: JoinStream, address: str, assignment: join.DeviceAssignment, request: EnrolmentRequest
+    ) -> None:
         try:
             async with self._issuing:
                 certificate, response, first = await self._issue(assignment, request)
@@ -153,7 +165,6 @@ class JoinServer:
             serial=str(certificate.serial),
             waiting=len(left),
         )
-        self.changed.set()
 
 
 def unused_codes(authority: Authority) -> list[join.DeviceAssignment]:
@@ -212,7 +223,7 @@ async def _end_on_signal(scope: trio.CancelScope, *, task_status: trio.TaskStatu
 
 
 async def _wait_until_done(server: JoinServer, *, all_joined: bool) -> None:
-    while not all_joined or server.waiting():
+    while not all_joined or server.answering or server.waiting():
         await server.changed.wait()
         server.changed = trio.Event()
 

@@ -88,7 +88,7 @@ class FakeBoard(Machine):
         return self.is_healthy
 
     def is_serving(self, directory):
-        return True
+        return bool(self.running)
 
     def pause(self, seconds):
         pass

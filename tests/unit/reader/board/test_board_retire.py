@@ -137,3 +137,11 @@ def test_ledger_is_retired_only_on_request(board, night):
     assert_refused(board, "--with-ledger")
     board.tapmesh("retire", "--with-ledger")
     assert [*board.path("/var/lib/tapmesh/retired").glob("*/settlement.db")]
+
+
+def test_stopped_gateway_cannot_vouch_for_its_backend(board, night):
+    night.acknowledge()
+    shutil.move(night.replica(), board.device)
+    (board.device / "device.toml").write_text('upstream = "json+https://shop.example/taps"')
+    board.running = set()
+    assert "must be running" in board.tapmesh("retire", code=2)
