@@ -13,7 +13,9 @@ if [ "$cgroup" = --inside ]; then
     mount -t cgroup2 cgroup2 /sys/fs/cgroup # Debian 13 needs cgroups v2, whichever version the host uses.
     cd "$directory"
     mount --bind -o ro,noexec stick stick
-    mount -t overlay -o "lowerdir=$root,upperdir=disk,workdir=work" overlay root
+    # Without `volatile`, the machine's syncs would wait for the writes of everything else on the host.
+    rm -rf work/work
+    mount -t overlay -o "volatile,lowerdir=$root,upperdir=disk,workdir=work" overlay root
     systemd-nspawn --quiet --boot --directory=root --register=no --keep-unit --console=pipe \
         --network-namespace-path=/proc/1/ns/net --resolv-conf=off --timezone=off --link-journal=no \
         --bind-ro="$directory/stick:/media/usb" "$@"

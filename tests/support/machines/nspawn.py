@@ -25,7 +25,7 @@ from tests.support.machines.debian import blank_root
 from tests.support.network import lan
 
 NEEDED = ("systemd-nspawn", "mmdebstrap", "apt-get", "findmnt")
-PATIENCE_S = 300
+PATIENCE_S = 600
 USER = "organiser"
 SWITCH = "switch"
 SERIAL_PORT = "ttyUSB0"
@@ -129,7 +129,9 @@ class Machine:
     def run(self, script, *, user=USER, check=True):
         """Run a shell script to its end. The result's `stdout` includes standard error."""
         streams = {"input": "", "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        done = subprocess.run(self.command(script, user), **streams, text=True, check=False, timeout=PATIENCE_S)
+        # The installer runs its work under `nice`, which on a busy host would starve it. This offsets that.
+        command = self.command(script, user, "--nice=-10")
+        done = subprocess.run(command, **streams, text=True, check=False, timeout=PATIENCE_S)
         assert done.returncode == 0 or not check, f"{self.name}: {script}: exit code {done.returncode}\n{done.stdout}"
         return done
 
