@@ -34,7 +34,7 @@ from mesh.views.night.report import NightReport
 from mesh.views.reports.top_up_search import TopUpIndex
 
 WAIT_S: Final = 0.5
-"""How long a page waits for a newer snapshot."""
+"""How long a page waits for a newer snapshot, if one can be ready by then."""
 AGE_S_MAX: Final = 5.0
 """Reports also change with time, such as when a bar falls silent."""
 IDLE_RELOAD_S: Final = 60.0
@@ -87,7 +87,7 @@ class Loader:
         self._version: object = None
         self._error: str | None = None
         self._attempted_at = -math.inf
-        self._due_at = self._rested_at = 0.0
+        self._due_at = self._rested_at = self._load_cpu_s = 0.0
         self._is_stopped = self._is_released = False
         self._wal_bytes_max = WAL_GROWTH_BYTES_MAX
 
@@ -99,7 +99,7 @@ class Loader:
             if self._attempted_at < not_before or not self._is_current(now):
                 self._due_at = min(self._due_at, now if self._attempted_at < not_before else self._rested_at)
                 self._changed.notify_all()
-                if self._due_at < now + WAIT_S:
+                if self._attempted_at < not_before or self._due_at + self._load_cpu_s < now + WAIT_S:
                     self._changed.wait_for(lambda: self._attempted_at >= now, WAIT_S)
             if self._attempted_at < not_before:
                 raise StillLoading(Progress(_LOADING))
@@ -123,7 +123,8 @@ class Loader:
                 error = describe_failure(failure)
             with self._changed:
                 self._attempted_at, self._error = started, error
-                self._rested_at = started + (time.thread_time() - cpu_s) / CPU_SHARE_MAX
+                self._load_cpu_s = time.thread_time() - cpu_s
+                self._rested_at = started + self._load_cpu_s / CPU_SHARE_MAX
                 is_indexing = error is None and self.latest is not None and isinstance(self.latest.sales, Progress)
                 self._due_at = started if is_indexing else max(self._due_at, self._rested_at)
                 self._changed.notify_all()
@@ -144,6 +145,7 @@ class Loader:
 
     def _load(self) -> None:
         self._limit_wal()
+        gc.collect()  # A page may still have been using the last snapshot but one at the previous collection.
         synced_at, version = self._sync.synced_at, store_version(self._venue)
         with ExitStack() as resources:
             holdings, reporter = resources.enter_context(open_night(self._venue / MANAGER_DIRECTORY))
