@@ -109,7 +109,7 @@ def retire(machine: Machine, *, with_ledger: bool, force: bool) -> None:
     """End this board's event, and keep its hardware settings for the next one.
 
     Stops the programs and moves the event's data to /var/lib/tapmesh/retired. Nothing is deleted. Refuses while the
-    board has unsettled sales, an open cash drawer or an unfinished order.
+    board has unsettled sales, an open night or cash drawer, or an unfinished order.
 
     \b
     Examples:

@@ -10,15 +10,18 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.kinds import Lane, Role
+from mesh.core.kinds import SELLING, Lane, Role
 from mesh.core.text import format_count
 from mesh.errors import TapmeshError
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
+from mesh.shell.service.night import open_holdings
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.damage import MARKER_SUFFIX
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.storage.stored_state import StoredState, open_stored_state
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from mesh.views.night.completeness import awaited_devices, measure_nights
+from mesh.views.night.nights import find_nights
 from reader.orders.intent import decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.register.state import read_register_state
@@ -26,6 +29,7 @@ from reader.register.state import read_register_state
 CHECKS_GROUP: Final = "tapmesh.retirement"
 """Entry points `(directory, root) -> Iterable[tuple[problem, remedy]]`, because `reader` does not import `gateway`."""
 _STATUS_S_MAX: Final = 10.0
+_NAMES_MAX: Final = 5
 _CARRIERS: Final = frozenset({Role.GATEWAY, Role.COURIER})
 _SYNC: Final = (
     "Keep this board running on a network with a gateway and the ledger, or send a courier there and back, until the "
@@ -58,9 +62,11 @@ def examine(directory: Path, *, with_ledger: bool) -> Findings:
         findings.obstacles += _open_business(directory)
         with open_stored_state(directory, certificate, root) as state:
             _examine_logs(state, certificate, findings)
+            _examine_own_nights(state, certificate, findings)
         findings.obstacles += _check_other_packages(directory, root)
-        if Role.SETTLEMENT in certificate.roles and not with_ledger:
-            findings.obstacles.append(_ledger_obstacle(directory))
+        if Role.SETTLEMENT in certificate.roles:
+            findings.obstacles += _awaited_bars(directory)
+            findings.obstacles += [] if with_ledger else [_ledger_obstacle(directory)]
     except (TapmeshError, OSError) as error:
         remedy = f"Run 'sudo -u tapmesh tapmesh doctor --dir {directory}', and see recovery.md in the manual"
         findings.obstacles.append(Obstacle(f"Its data cannot be read, and may hold unsettled sales: {error}", remedy))
@@ -96,6 +102,39 @@ def _examine_logs(state: StoredState, certificate: DeviceCertificate, findings: 
         findings.obstacles.append(Obstacle(f"It carries {describe(others)} of other devices", _SYNC))
     elif others.has_money:
         findings.notes.append(f"The data includes copies of {describe(others)} of other devices.")
+
+
+def _examine_own_nights(state: StoredState, certificate: DeviceCertificate, findings: Findings) -> None:
+    """The office waits for every bar's close. Nobody acknowledges a close, so only an archive proves its delivery."""
+    if not certificate.roles & SELLING or certificate.serial in state.views.trust.revocations:
+        return
+    state.fold_money(certificate.serial)
+    for night in find_nights(state.views):
+        part = night.part_of(certificate.serial)
+        if part is None or part.write_off is not None or night.is_corrections:
+            continue
+        if part.close is None and any(map(state.views.closes.has_sales, part.spans)):
+            remedy = "On the register, touch More, Cash drawer, Close the night"
+            findings.obstacles.append(Obstacle(f"It has not closed night {night.number}", remedy))
+        elif not night.is_ended:
+            decision = "write it off as unused" if part.close is None else "close the night on its behalf"
+            findings.notes.append(
+                f"If the office's Closing page still waits for {certificate.name} in night {night.number}, "
+                f"{decision} there."
+            )
+
+
+def _awaited_bars(directory: Path) -> Iterator[Obstacle]:
+    """Until a bar has closed its night, the ledger cannot know that it has all of that bar's sales."""
+    with open_holdings(directory) as holdings:
+        awaited = awaited_devices(measure_nights(holdings, find_nights(holdings.views)))
+    if names := sorted(one.part.device.name for one in awaited):
+        more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
+        yield Obstacle(
+            f"Its ledger may still lack sales from {', '.join(names[:_NAMES_MAX])}{more}",
+            "Close the night at each of these bars and let it sync, or write it off. The office's Closing page and "
+            f"'sudo -u tapmesh tapmesh night --dir {directory}' show what is missing",
+        )
 
 
 def _unsettled(state: StoredState, log_id: bytes) -> MoneyAtRisk:

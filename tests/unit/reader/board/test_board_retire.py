@@ -5,7 +5,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation, Role
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from reader.orders.intent import Intent, OpenIntent
 from reader.orders.order import order_for_amount
@@ -35,6 +35,11 @@ def own_store(board):
 
 
 def install_bar(board, night):
+    night.close(night.bar)
+    install_open_bar(board, night)
+
+
+def install_open_bar(board, night):
     night.bar.device.write_directory(board.device)
     store_logs(board.device, *(log for log in night.logs if log is not night.bar))
     with own_store(board) as store:
@@ -132,7 +137,30 @@ def test_gateway_must_have_forwarded_what_it_carries(board, night):
     board.tapmesh("retire")
 
 
+def test_bar_that_has_sold_must_close_the_night(board, night):
+    night.acknowledge()
+    install_open_bar(board, night)
+    assert_refused(board, "It has not closed night 1")
+    night.close(night.bar)
+    store_logs(board.device, night.logs[-1])
+    assert "still waits for Bar F in night 1, close the night on its behalf" in board.tapmesh("retire")
+
+
+def test_unused_bar_is_retired_without_closing(board, night):
+    spare = night.venue.device("Spare", Role.READER)
+    night.office.append(Kind.DEVICE, spare.certificate.der)
+    shutil.move(night.replica(spare), board.device)
+    assert "still waits for Spare in night 1, write it off as unused" in board.tapmesh("retire")
+
+
+def test_ledger_waits_for_a_bar_that_it_has_never_heard_from(board, night):
+    night.close(night.till)
+    shutil.move(night.upload(without=[night.bar]), board.device)
+    assert "may still lack sales from Bar F.\n" in board.tapmesh("retire", "--with-ledger", code=2)
+
+
 def test_ledger_is_retired_only_on_request(board, night):
+    night.close(night.till, night.bar)
     shutil.move(night.upload(), board.device)
     assert_refused(board, "--with-ledger")
     board.tapmesh("retire", "--with-ledger")
