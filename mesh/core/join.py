@@ -39,6 +39,8 @@ JOIN_VERSION: Final = 1
 SHEET_VERSION: Final = 1
 _REFUSED: Final = 0
 _REASON_CHARS_MAX: Final = 1000
+_ALREADY_USED: Final = "was already used by a device"
+"""A refusal has no type on the wire, so devices recognise this phrase."""
 _DIGEST_BYTES: Final = 32
 _ROLES: Final = {role.value: role for role in Role}
 
@@ -49,6 +51,10 @@ class BadJoinMessage(PeerError):
 
 class JoinRefused(PeerError):
     """The office refused the device. The message includes the office's reason."""
+
+
+class CodeAlreadyUsed(JoinRefused):
+    """Another device has joined with this code. Unlike other refusals, this proves that no certificate was issued."""
 
 
 class BadJoinSheet(PeerError):
@@ -125,7 +131,7 @@ def raise_refusal(fields: Sequence[object]) -> None:
     match fields:
         case [int(refused), str(sentence)] if refused is not False and refused == _REFUSED:
             reason = printable(sentence[:_REASON_CHARS_MAX])
-            raise JoinRefused(f"the office says: {reason}")
+            raise (CodeAlreadyUsed if _ALREADY_USED in reason else JoinRefused)(f"the office says: {reason}")
         case _:
             return
 
@@ -211,9 +217,9 @@ def request_refusal(place: DeviceAssignment, request: EnrolmentRequest, holder: 
     if holder is None or (holder.link_key, holder.log_key) == (request.link_key, request.log_key):
         return None
     return (
-        f"the code for {place.name!r} was already used by a device with the fingerprint {holder.fingerprint}. If that "
-        "device is yours and lost its disk, retire it in the office; otherwise the code has leaked, so revoke it. "
-        "Then print a new code"
+        f"the code for {place.name!r} {_ALREADY_USED} with the fingerprint {holder.fingerprint}. Check "
+        "that you have the right code for this machine. If that device is yours and lost its disk, retire it in the "
+        "office and print a new code. If it is not yours, the code has leaked, so revoke the device"
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import shutil
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -12,6 +13,7 @@ from typing import Final
 
 from mesh.commands.output import most_severe_error
 from mesh.commands.running import run_interruptible
+from mesh.core.join import CodeAlreadyUsed
 from mesh.core.join_code import JoinCode
 from mesh.errors import TapmeshError
 from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch
@@ -92,6 +94,7 @@ class BoardDevice:
     def _join(self, code: JoinCode, at: Endpoint | None, interface: str | None) -> None:
         name = read_device_certificates(self.directory)[1].name if self.is_enrolled else None
         join = partial(join_venue, code, self.directory, at=at, interface=interface, report=self.machine.say)
+        was_blank = not self.directory.exists()
         failure: TapmeshError | None = None
         try:
             run_interruptible(join)
@@ -107,6 +110,10 @@ class BoardDevice:
                 raise BoardError(
                     f"this board {current}, and the code is for a different one. To replace it, {_NEXT_EVENT}"
                 ) from failure
+            case CodeAlreadyUsed() if was_blank:
+                # The new keys can never be certified, and would tie the board to the name on that code.
+                shutil.rmtree(self.directory, ignore_errors=True)
+                raise failure
             case ConnectionLost() if name is None:
                 raise ConnectionLost(f"{failure}. Repeat this command with the same code") from failure
             case _:

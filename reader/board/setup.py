@@ -85,6 +85,7 @@ class _Setup:
         self._start_access_point(wifi)
         if self._start_program(units):
             self._start_fiscal_agent(certificate.roles)
+        self._machine.say("\nChecking the device with 'tapmesh doctor':")
         is_healthy = self._machine.run_doctor(self._device.directory)
         for line in self._next_steps(certificate.roles, units[-1]):
             self._machine.say(line)
@@ -284,6 +285,9 @@ class _Setup:
             yield f"Register: http://{LOOPBACK}:{port}/#{key}"
             yield "          Keep this address secret. Open it in a browser on this board, or on another computer"
             yield f"          after 'ssh -L {port}:{LOOPBACK}:{port} {login}'. To show it at boot, add --kiosk."
+        printer = _text(settings, "printer") or ""
+        if printer.startswith("/") and not self._machine.path(printer).exists():
+            yield f"Printer:  {printer} was not found. Plug the printer in and switch it on, or correct --printer."
         if "tablets" in settings:
             yield "Tablets:  on the register, touch More, Tablets, Pair a tablet."
         yield f"Orders:   echo 'sale 6.50' | sudo tee /run/tapmesh/{directory.name}.orders"

@@ -12,6 +12,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.core.text import format_count
+from mesh.entries.transaction import CREDITS
 from mesh.errors import TapmeshError
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
 from mesh.shell.service.night import open_holdings
@@ -155,9 +156,14 @@ def _open_business(directory: Path) -> Iterator[Obstacle]:
     with closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
         rows = list(store.intents())
     intents, order = split_intent_rows(rows)
-    if unfinished := sum(not pending.committed for pending in decode_open_intents(intents)):
+    if unfinished := [pending.intent for pending in decode_open_intents(intents) if not pending.committed]:
         remedy = "Tap the same wristband again, or cancel the order on the register"
-        yield Obstacle(f"It has {format_count(unfinished, 'unfinished tap')}", remedy)
+        if any(intent.operation in CREDITS for intent in unfinished):
+            remedy += (
+                ". A top-up or refund may not end without its wristband: if the guest has left, resolve any other "
+                "points first, then add --force"
+            )
+        yield Obstacle(f"It has {format_count(len(unfinished), 'unfinished tap')}", remedy)
     if order is not None:
         yield Obstacle("It has an unfinished order", "Complete or cancel it on the register")
     if read_register_state(rows).is_open:

@@ -44,6 +44,7 @@ SEARCH_S: Final = 20.0
 """Timeout for discovering the office."""
 _RESPONSE_S_MAX: Final = 120.0
 """Generous, because the office signs one request at a time and forty devices may be queued."""
+_OFFICE_COMMANDS: Final = "'tapmesh office' or 'tapmesh venue welcome'"
 
 
 class NoOffice(LocalError):
@@ -88,7 +89,7 @@ async def join_venue(
     if at is not None:
         result = await _try_endpoint(at, code, directory, token, report)
         if result is None:
-            raise NoOffice(f"cannot connect to {at}: is 'tapmesh venue welcome' running there? Nothing was sent")
+            raise NoOffice(f"cannot connect to {at}: is {_OFFICE_COMMANDS} running there? Nothing was sent")
         return result
     last_error: PeerError | None = None
     async with discover_offices(interface) as announced:
@@ -109,9 +110,9 @@ async def join_venue(
     if last_error is not None:
         raise last_error
     raise NoOffice(
-        "cannot find the venue's office on this network; nothing was sent. Run 'tapmesh venue welcome' on the office "
-        "machine. If it is already running, the network blocks discovery: add '--at ADDRESS:PORT', "
-        "or connect by cable"
+        f"cannot find the venue's office on this network; nothing was sent. Run {_OFFICE_COMMANDS} on the office "
+        "machine, and connect both machines to the same network. If that does not help, the network blocks discovery: "
+        "add '--at ADDRESS:PORT', or connect by cable"
     )
 
 

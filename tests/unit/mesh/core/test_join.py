@@ -278,9 +278,9 @@ def test_enrolment_is_idempotent():
 )
 def test_reused_code_reports_the_first_fingerprint(keys):
     assert join.request_refusal(BAR, EnrolmentRequest("Bar A", *keys), HOLDER) == (
-        f"the code for 'Bar A' was already used by a device with the fingerprint {HOLDER.fingerprint}. If that "
-        "device is yours and lost its disk, retire it in the office; otherwise the code has leaked, so revoke it. "
-        "Then print a new code"
+        f"the code for 'Bar A' was already used by a device with the fingerprint {HOLDER.fingerprint}. Check "
+        "that you have the right code for this machine. If that device is yours and lost its disk, retire it in the "
+        "office and print a new code. If it is not yours, the code has leaked, so revoke the device"
     )
 
 

@@ -2,6 +2,7 @@
 
 import shutil
 from contextlib import closing, contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -115,6 +116,10 @@ def test_open_drawer_and_unfinished_business_prevent_it(board, night):
         store.put_intent(intent.tap_id, OpenIntent(intent, committed=False).encode())
     assert_refused(board, "It has an unfinished order")
     assert_refused(board, "It has 1 unfinished tap")
+    assert "--force" not in board.tapmesh("retire", code=2)
+    with own_store(board) as store:
+        store.put_intent(intent.tap_id, OpenIntent(replace(intent, operation=Operation.TOP_UP), False).encode())
+    assert_refused(board, "if the guest has left")
 
 
 @pytest.mark.parametrize("name", [OWN_FILE, REPLICA_FILE, "device.pem"])

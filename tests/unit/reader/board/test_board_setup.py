@@ -91,6 +91,19 @@ def test_reader_that_is_plugged_in_later_is_found_by_repeating(office, board):
     assert board.settings["device"] == f"tty:{pn532.path}:pn532" and board.starts[READER] == 2
 
 
+def test_right_code_works_after_another_boards_used_code(office, board, enrolled):
+    before = board.files()
+    assert "already used" in board.tapmesh(*enrolled[1], code=3)
+    assert board.files() == before
+    board.tapmesh(*joining(office), "--nfc", "none")
+
+
+def test_missing_printer_is_reported(bar):
+    assert "/dev/usb/lp0 was not found" in bar.tapmesh("setup", "--printer", "/dev/usb/lp0")
+    bar.write("/dev/usb/lp0", "")
+    assert "was not found" not in bar.tapmesh("setup")
+
+
 def test_repeating_changes_nothing_and_needs_no_office(bar, enrolled):
     before = bar.files()
     bar.tapmesh("setup")
