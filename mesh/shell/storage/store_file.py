@@ -54,9 +54,11 @@ class Layout:
     version: int
     schema: str
     additions: str = ""
+    may_be_blank: bool = False
+    """True if readers see a blank file as an empty store, because another process may be creating it."""
 
 
-LOG_LAYOUT: Final = Layout(APPLICATION_ID, SCHEMA_VERSION, _SCHEMA, _SCHEMA_ADDITIONS)
+LOG_LAYOUT: Final = Layout(APPLICATION_ID, SCHEMA_VERSION, _SCHEMA, _SCHEMA_ADDITIONS, may_be_blank=True)
 
 
 class StoreDamaged(StorageError):
@@ -122,15 +124,26 @@ class StoreFile:
                 self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
                 if not read_only:
                     self._prepare(synchronous)
-                self._check_format()
+                if read_only and layout.may_be_blank and self._is_blank():
+                    self._substitute_empty_store()
+                else:
+                    self._check_format()
                 self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 0)
         except BaseException:
             self.db.close()
             raise
 
-    def _prepare(self, synchronous: str) -> None:
+    def _is_blank(self) -> bool:
         tables = self.db.execute("SELECT count(*) FROM sqlite_schema").fetchone()
-        is_new = tables == (0,) and self.db.execute("PRAGMA user_version").fetchone() == (0,)
+        return tables == (0,) and self.db.execute("PRAGMA user_version").fetchone() == (0,)
+
+    def _substitute_empty_store(self) -> None:
+        self.db.close()
+        self.db = apsw.Connection(":memory:")
+        self.db.execute(f"{self._layout.schema}{self._layout.additions}PRAGMA query_only=ON")
+
+    def _prepare(self, synchronous: str) -> None:
+        is_new = self._is_blank()
         if not is_new:
             # Before the journal mode is set: that writes to the file.
             self._check_format()

@@ -384,3 +384,13 @@ def test_insert_that_fails_during_a_read_blocks_further_writes(store):
         store.in_transaction(insert_duplicate)
     with pytest.raises(StorageError, match="an earlier write failed"):
         store.in_transaction(lambda: store.drop_intent(b""))
+
+
+@pytest.mark.parametrize("statement", ["", "PRAGMA journal_mode=wal"])
+def test_store_that_is_being_created_reads_as_empty(tmp_path, open_store, statement):
+    with closing(apsw.Connection(str(tmp_path / "own.db"))) as creating:
+        creating.execute(statement).fetchall()
+        early = open_store("own.db", Durability.PROCESS, read_only=True)
+        assert early.logs() == [] and not list(early.statements())
+    store_range(open_store("own.db", Durability.POWER_CUT), LOG, 0, LOG.head_seq)
+    assert [log.log_id for log in open_store("own.db", Durability.PROCESS, read_only=True).logs()] == [LOG.log_id]
