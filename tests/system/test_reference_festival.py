@@ -39,6 +39,8 @@ from tests.support.processes.readers import Bar, clone
 PRICE_MINOR = 250
 IS_VISIT_OVER = "(state === here?.state && !transfers.length)"
 IN_MAIN = f"--zone={MAIN_ZONE}"
+SLOW_CATCH_UP_TAPS = 50_000
+"""A smaller event may arrive before the spare reports its backlog. `test_catch_up.py` withholds one to test that."""
 
 
 def wait_for_event(program, name, **fields):
@@ -115,7 +117,8 @@ class Evening:
 
     def add_the_spare(self):
         self.spare.open(IN_MAIN)
-        wait_for_event(self.spare.running, "catch_up", behind=True)
+        if self.manifest.entries["TAP"] >= SLOW_CATCH_UP_TAPS:
+            wait_for_event(self.spare.running, "catch_up", behind=True)
         wait_for_event(self.spare.running, "in_step")
         self.assert_fully_informed(self.spare)
 
