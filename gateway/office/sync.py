@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NoReturn
@@ -164,8 +164,9 @@ class BackgroundSync:
             elif trio.current_time() >= move_at:
                 peers = device.node.status(trio.current_time()).peers
                 recover_registry(self._venue, device, has_synced=any(peer.in_step for peer in peers))
-                zone = self._next_zone(device)
-                if zone != device.node.zone and not self._should_stay(device, [peer.peer for peer in peers]):
+                linked = [peer.peer for peer in peers]
+                zone = self._next_zone(device, linked)
+                if zone != device.node.zone and not self._should_stay(device, linked):
                     await network.move(zone)
                 move_at = trio.current_time() + ZONE_VISIT_S
             network.on_found = lambda peer: self._zones_seen.update({peer.node: peer.zone})
@@ -187,12 +188,10 @@ class BackgroundSync:
         versions = list_versions(device.views)
         return any(self.confirmations.lacking(bar, versions) for bar in trusted)
 
-    def _next_zone(self, device: Device) -> str:
-        zones, config = set(self._zones_seen.values()), device.venue.document()
-        if config is not None and self._settings.peers:  # A device given by its address announces no zone.
-            zones |= set(config.zones)
-        later = (zone for zone in zones if zone > device.node.zone)
-        return min(later, default=min(zones, default=device.node.zone))
+    def _next_zone(self, device: Device, linked: Sequence[DeviceCertificate] = ()) -> str:
+        config, nodes = device.venue.document(), [peer.node for peer in linked]
+        zones = () if config is None else config.zones
+        return next_zone(device.node.zone, zones, self._zones_seen, nodes, addresses=len(self._settings.peers))
 
     async def _publish(self, device: Device, network: Network) -> None:
         heads, wanted = _own_heads(device), self._round_wanted
@@ -211,6 +210,21 @@ class BackgroundSync:
         if wanted is not None:
             self._round_wanted = None
             wanted.set()
+
+
+def next_zone(
+    current: str, configured: Iterable[str], announced: Mapping[str, str], linked: Iterable[str], *, addresses: int
+) -> str:
+    """Return the next zone that may have devices. `announced` gives the zone of each discovered node.
+
+    A device given by its address announces no zone, so all zones are searched unless each such device is linked.
+    """
+    zones, unannounced = set(announced.values()), sum(node not in announced for node in linked)
+    if unannounced < addresses:
+        zones.update(configured)
+    elif unannounced:
+        zones.add(current)
+    return min((zone for zone in zones if zone > current), default=min(zones, default=current))
 
 
 def _own_heads(device: Device) -> object:
