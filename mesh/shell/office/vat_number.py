@@ -24,16 +24,20 @@ def normalise_vat_number(text: str) -> str:
 
     >>> normalise_vat_number("de 136 695 976"), normalise_vat_number("che-107.787.577  iva")
     ('DE136695976', 'CHE-107.787.577 IVA')
+    >>> normalise_vat_number("RO 19")
+    'RO19'
     """
     number = " ".join(text.upper().split())
     compact = re.sub(r"[ .-]", "", number)
     if _FRENCH.fullmatch(compact):
         return parse_vat_number(text)
+    if eu_vat.is_valid(compact):
+        return compact
     if not _PLAUSIBLE.fullmatch(number):
         raise BadBusinessNumber(
             f"{text!r} is not a VAT number: expected at most 40 letters, digits and separators, like DE136695976"
         )
-    return compact if eu_vat.is_valid(compact) else number
+    return number
 
 
 def looks_mistyped(number: str) -> bool:
