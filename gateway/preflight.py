@@ -23,7 +23,9 @@ def _check(parameters: Parameters) -> list[Port]:
         return ports
     from gateway.settlement.preflight import check_shop  # noqa: PLC0415  (other gateways need no ledger code)
 
-    address = replace(plan.ledger, port=0) if plan.has_default_port else plan.ledger
+    # The ledger avoids a default port that is taken, but the shop opens its port later.
+    is_flexible = plan.has_default_port and plan.ledger.port != parameters["shop_port"]
+    address = replace(plan.ledger, port=0) if is_flexible else plan.ledger
     return [*ports, Port("ledger_listen", address, waits_for_address=False), *check_shop(parameters)]
 
 

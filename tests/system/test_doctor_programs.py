@@ -119,6 +119,7 @@ CASES = [
     case("gateway", "not an address of this machine", device="combined", listen=f"{ABSENT}:0"),
     case("gateway", "no ledger in it", write("settlement.db", ""), device="combined", ledger_listen="127.0.0.1:0"),
     case("gateway", "no zone is configured", device="combined", zone=None),
+    case("gateway", "both use port 7443", device="combined", shop="7443"),
     case("gateway", "not as gateway", device="reader"),
     case("gateway", "('listen') is in use", listen="127.0.0.1:{busy}"),
     case("courier", None),
