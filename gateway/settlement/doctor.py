@@ -7,6 +7,7 @@ from typing import Final
 from gateway.settlement.opening import configured_database, locate_ledger
 from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement.storage.store import LedgerStore
+from mesh.core.join import roles_problem
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
@@ -22,6 +23,11 @@ def ledger_database(device: ExaminedDevice) -> list[Diagnosis]:
         return []  # Other checks report these.
     if not device.has_role(Role.SETTLEMENT):
         return []
+    problem = roles_problem(identity.certificate.roles)
+    return [*([] if problem is None else [Diagnosis(_NAME, Severity.REMARK, problem)]), *_check_store(device, identity)]
+
+
+def _check_store(device: ExaminedDevice, identity: Identity) -> list[Diagnosis]:
     try:
         store = configured_database(device.directory, identity.root)
         if store is None:

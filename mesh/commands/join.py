@@ -37,6 +37,7 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.office.join_codes import InvitationResult, open_office, plan_invitations
 from mesh.shell.office.state import load_office
+from mesh.shell.office.venue import build_bootstrap
 from mesh.shell.service.program import EVERY_INTERFACE, EndpointType
 from mesh.shell.system.files import read_file, require_creatable, write_new_file
 from mesh.shell.system.output import Output
@@ -134,6 +135,9 @@ def enrol_from_list(
     created, listed = format_count(len(issued), "code"), format_count(len(invitations), "device")
     echo(f"Created {created} for {listed}. A code works once, and only for its device.")
     echo_lines(_mismatch_lines(invitations, venue))
+    if placed := [invitation.place for invitation in invitations if invitation.gets_zone]:
+        trio.run(build_bootstrap, venue)
+        echo_lines(f"{one.name} will start in zone {one.zone}, unless its own settings name one." for one in placed)
     if page is not None and issued:
         echo(f"Printable page: {page}. Keep it secret: anyone who has it can join as these devices.")
     if issued:
@@ -155,12 +159,8 @@ def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Ite
             yield "  3. Repeat this command, and join with the new code: after 'board retire', or in a new directory."
         if enrolled.zone != listed.zone and listed.zone is not None:
             toml = json.dumps(listed.zone, ensure_ascii=False)
-            yield f"{differs}: it joined for {_format_zone(enrolled)}, the list says {_format_zone(listed)}."
+            yield f"{differs}: it joined for zone {enrolled.zone}, the list says zone {listed.zone}."
             yield f"  Nothing was changed. Set zone = {toml} in its device.toml and restart it."
-
-
-def _format_zone(assignment: DeviceAssignment) -> str:
-    return f"zone {assignment.zone}" if assignment.zone else "no zone"
 
 
 def _format_roles(assignment: DeviceAssignment) -> str:

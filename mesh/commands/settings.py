@@ -83,12 +83,17 @@ def settings_command(directory: Path, in_json: bool) -> None:
     machine-wide settings file. The exit code is 2 if a value is invalid. 'tapmesh doctor' also checks the values
     against each other and against this machine.
     """
-    from mesh.shell.doctor.settings import invalid_settings  # noqa: PLC0415 - every command imports this module
+    # Every command imports this module.
+    from mesh.shell.doctor.settings import default_zone, invalid_settings  # noqa: PLC0415
 
     with exit_on_error():
         loaded = settings.read_settings(directory)
         problems = invalid_settings(directory, loaded)
-    rows = [(spec, *_resolve(spec, loaded)) for spec in settings.SETTING_SPECS]
+        zone = default_zone(directory) if loaded.value("zone") is None else None
+    rows = [
+        (spec, zone, "venue configuration") if zone and spec.key == "zone" else (spec, *_resolve(spec, loaded))
+        for spec in settings.SETTING_SPECS
+    ]
     if in_json:
         document = {spec.key: {"value": value, "from": source} for spec, value, source in rows}
         for key, problem in problems.items():

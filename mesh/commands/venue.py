@@ -29,6 +29,7 @@ from mesh.commands.vouchers import vouchers
 from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import encode_bootstrap_bundle
+from mesh.core.join import roles_problem
 from mesh.core.kinds import Role
 from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
@@ -174,6 +175,8 @@ def enrol_command(
             case str(), None if granted and not any(bulk.values()):
                 sync_registry(venue)
                 _enrol_one(plain_name(name), granted, zone and plain_name(zone), venue, paths)
+                if (problem := roles_problem(granted)) is not None:
+                    echo(f"Note: {problem}.")
             case _:
                 raise BadEnrolmentOptions(
                     "pass either NAME and --role for one device, or --from for a list; no device was enrolled"
@@ -346,6 +349,8 @@ def edit(  # noqa: PLR0913  (one for each option)
         )
         result = trio.run(change_settings, venue, change)
     _print_configuration(result.config)
+    if result.kept_zone is not None:
+        echo_lines(["", f"Devices without a zone of their own stay in {result.kept_zone}."])
     if pin := result.pin:
         echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
 

@@ -175,10 +175,10 @@ def find_line(lines: Iterable[JoinSheetLine], venue_id: bytes, secret: bytes) ->
 
 
 def roles_problem(roles: Collection[Role]) -> str | None:
-    """Return why no program can run a device with these roles, or None."""
+    """Return why no single program can serve all these roles, or None. Such a device can still be enrolled."""
     if Role.SETTLEMENT in roles and not {*SELLING, Role.COURIER}.isdisjoint(roles):
         return (
-            "the role settlement cannot be combined with reader, till or courier: enrol a separate device with the "
+            "a device cannot keep the ledger while it sells or acts as a courier: enrol a separate device with the "
             "roles gateway and settlement, which may run on the same machine"
         )
     return None

@@ -12,6 +12,7 @@ from typing import Final
 from mesh.core.device_name import check_device_name, folded_name
 from mesh.core.join import DeviceAssignment, roles_problem
 from mesh.core.kinds import Role
+from mesh.core.programs import needs_zone
 from mesh.errors import LocalError
 from mesh.limits import JOIN_DEVICES_MAX
 from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
@@ -58,7 +59,22 @@ def read_device_list(data: bytes, zones: Sequence[str], *, note: Note = ignore_n
         problems.insert(0, f"the list has {len(assignments)} devices; the limit is {JOIN_DEVICES_MAX}")
     if problems:
         raise _list_error(format_problems(problems))
+    _note_unusable(assignments, zones, note)
     return assignments
+
+
+def _note_unusable(assignments: Sequence[DeviceAssignment], zones: Sequence[str], note: Note) -> None:
+    """Warn about devices that can be enrolled, but would not do what the list suggests."""
+    for one in assignments:
+        if (problem := roles_problem(one.roles)) is not None:
+            note(f"{quoted(one.name)}: {problem}.")
+    names = [quoted(one.name) for one in assignments if one.zone is None and needs_zone(one.roles)]
+    if names and len(zones) > 1:
+        more = f" and {len(names) - PROBLEMS_SHOWN_MAX} more" if len(names) > PROBLEMS_SHOWN_MAX else ""
+        note(
+            f"The list gives no zone to {', '.join(names[:PROBLEMS_SHOWN_MAX])}{more}. A device does not start until "
+            "it has one, from this list or from its own settings."
+        )
 
 
 def _device_rows(sheet: Sheet, skipped: SkippedRows) -> list[tuple[int, list[str], dict[str, str]]]:
@@ -90,8 +106,6 @@ def _parse_row(texts: Mapping[str, str], zones: Sequence[str], *, suggest: bool)
         for role in [role for role in given if role not in _ROLES][: len(_ROLES)]
     ]
     roles = frozenset(_ROLES[role] for role in given if role in _ROLES)
-    if (conflict := roles_problem(roles)) is not None:
-        problems.append(conflict)
     zone = texts.get("zone") or None
     if zone is not None and zone not in zones:
         hint = suggestion(zone, zones if suggest else ())

@@ -32,6 +32,7 @@ from mesh.shell.office.join_codes import open_office, read_code_records
 from mesh.shell.office.key_rollout import KeyStatus
 from mesh.shell.office.registry_recovery import confirm_moved, recover_from_manager
 from mesh.shell.office.state import load_office
+from mesh.shell.office.venue import build_bootstrap
 from mesh.shell.service.notice_text import roles_text
 from mesh.spreadsheets.devices import read_device_list
 from mesh.views.cutoff.plan import CutoffPreset, CutoffRequest
@@ -138,8 +139,12 @@ def _invite(form: Submission, assignments: Sequence[DeviceAssignment], notes: li
     office = open_office(form.venue)
     invitations = office.invite(assignments, until_s=None, now_s=time.time(), anew=False)
     slips = [(one.place, str(one.code), qr_svg(str(one.code), error="q")) for one in invitations if one.code]
+    if any(one.gets_zone for one in invitations):
+        trio.run(build_bootstrap, form.venue)
     for one in invitations:
-        if one.code is None:
+        if one.gets_zone:
+            notes.append(f"{one.place.name} will start in zone {one.place.zone}, unless its own settings name one.")
+        elif one.code is None:
             reason = "is already enrolled" if one.standing is JoinCodeStatus.JOINED else "already has an unused code"
             notes.append(f"{one.place.name} {reason}.")
     port = form.office.joining.wait_until_listening() if slips else None

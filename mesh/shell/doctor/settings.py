@@ -11,6 +11,7 @@ import click
 from mesh.errors import LocalError, TapmeshError
 from mesh.redaction import redact
 from mesh.shell.doctor.checks import ExaminedDevice, StoreSummary
+from mesh.shell.identity.keys import Identity
 from mesh.shell.service.preflight import Preflight, load_preflight
 from mesh.shell.service.program import require_zone_name
 from mesh.shell.service.settings import SETTING_SPECS, DeviceSettings, SettingSpec, SettingType, SettingValue
@@ -32,6 +33,14 @@ def invalid_settings(directory: Path, settings: DeviceSettings) -> dict[str, str
         except TapmeshError as error:
             problems[spec.key] = str(error)
     return problems
+
+
+def default_zone(directory: Path) -> str | None:
+    """Return the zone that the venue configuration gives a device without a `zone` setting."""
+    device = ExaminedDevice(directory, None, 0.0)
+    if isinstance(identity := device.identity, Identity) and isinstance(stored := device.stored, StoreSummary):
+        return None if stored.config is None else stored.config.zone_of(identity.certificate.name)
+    return None
 
 
 def _validate(spec: SettingSpec, value: SettingValue, directory: Path, preflights: list[Preflight]) -> None:

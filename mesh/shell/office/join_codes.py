@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -53,6 +53,8 @@ class InvitationResult:
     """The actual name, roles and zone of a device that has already joined."""
     needs_code: bool = False
     """Set only by :func:`plan_invitations`, for a device that would get a code."""
+    gets_zone: bool = False
+    """True for a device that was enrolled without a zone, and takes the listed one. `build_bootstrap` records it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,10 +83,12 @@ class JoinOffice:
         pin = welcome_pin(self.welcome)
         results: list[InvitationResult] = []
         records: list[join.JoinSheetLine] = []
-        listed = {record.place.name for record in self.lines()}
+        listed = {record.place.name: record for record in self.lines()}
         for planned in plan_invitations(self.authority, assignments, now_s=now_s, anew=anew):
-            if (enrolled := planned.joined_as) is not None and enrolled.zone and enrolled.name not in listed:
-                records.append(join.JoinSheetLine(enrolled, None, None))  # It was enrolled without a code or a zone.
+            if planned.gets_zone and (enrolled := planned.joined_as) is not None:
+                # A used code stays valid, so that its device can retry.
+                known = listed.get(enrolled.name, join.JoinSheetLine(enrolled, None, None))
+                records.append(replace(known, place=replace(known.place, zone=enrolled.zone)))
             if not planned.needs_code:
                 results.append(planned)
                 continue
@@ -163,12 +167,15 @@ def plan_invitations(
     known = {record.place.name: record for record in read_code_records(authority)}
     results = []
     for assignment in assignments:
-        record = known.get(assignment.name)
+        holder = join.find_name_holder(assignment, issued)
+        record = (known.get(holder.name) if holder else None) or known.get(assignment.name)
         state = _code_status(assignment, record, issued, now_s)
         is_provided = state is join.JoinCodeStatus.JOINED or (state is join.JoinCodeStatus.OPEN and not anew)
-        joined_as = _joined_as(assignment, record, issued)
-        results.append(InvitationResult(assignment, None, state, joined_as, needs_code=not is_provided))
-    if any(result.needs_code for result in results):
+        zone = None if record is None else record.place.zone
+        joined_as = join.DeviceAssignment(holder.name, holder.roles, zone or assignment.zone) if holder else None
+        gets_zone = holder is not None and zone is None and assignment.zone is not None
+        results.append(InvitationResult(assignment, None, state, joined_as, not is_provided, gets_zone))
+    if any(result.needs_code or result.gets_zone for result in results):
         _next_sheet_number(authority)
     return results
 
@@ -202,18 +209,6 @@ def open_office(venue: Path) -> JoinOffice:
     if welcome_venue(welcome) != venue_id:
         raise CannotRead(f"{directory / WELCOME_FILE} belongs to another event; restore the authority's own files")
     return JoinOffice(authority, welcome)
-
-
-def _joined_as(
-    assignment: join.DeviceAssignment, known: join.JoinSheetLine | None, issued: list[DeviceCertificate]
-) -> join.DeviceAssignment | None:
-    """Describe an enrolled device, with the roles from its certificate and the zone from its code, if any."""
-    holder = join.find_name_holder(assignment, issued)
-    return (
-        None
-        if holder is None
-        else join.DeviceAssignment(holder.name, holder.roles, assignment.zone if known is None else known.place.zone)
-    )
 
 
 def _code_status(

@@ -17,7 +17,7 @@ from mesh.core.ledger_address import parse_ledger_address
 from mesh.entries.rules import RULES_REISSUE_CODE
 from mesh.errors import LocalError
 from mesh.shell.office.seller import require_fiscal_vat_number
-from mesh.shell.office.venue import allow_small_chips, edit_document, upgrade_rules
+from mesh.shell.office.venue import allow_small_chips, edit_document, pin_default_zone, upgrade_rules
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
 from mesh.views.config.document import VenueConfig
 from mesh.views.config.override_pin import new_override_pin
@@ -53,6 +53,8 @@ class ChangedSettings:
     has_changed: bool
     pin: str
     """The manager's new PIN for reissues, or "". It cannot be read again."""
+    kept_zone: str | None = None
+    """The event's former only zone, if devices without a zone of their own stay in it."""
 
 
 def new_event_fields(name: str, currency: str, zones: Iterable[str], cap: str, rounding: str | None) -> ConfigFields:
@@ -93,7 +95,9 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
         **fields,
     )
     has_changed = change.allow_ntag or change.newest_rules or edit != ConfigEdit()
-    return ChangedSettings(await edit_document(venue, edit), has_changed, pin)
+    kept_zone = await pin_default_zone(venue) if edit.zones_added else None
+    config = await edit_document(venue, edit)
+    return ChangedSettings(config, has_changed, pin, kept_zone if kept_zone in config.zones else None)
 
 
 def _changed_fields(change: SettingsChange, config: VenueConfig) -> dict[str, object]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import secrets
 import shutil
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -16,9 +17,11 @@ from typing import Final
 
 from mesh.core.bundle_key import KEY_BYTES, key_id
 from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.device_name import folded_name
 from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_response
-from mesh.core.join import DeviceAssignment, roles_problem
+from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.programs import needs_zone
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
@@ -129,10 +132,8 @@ async def enrol(
     """Issue and publish a certificate, and return it with the encoded response for :func:`accept_response`.
 
     Without `zone`, the device has the zone that the device list gives its name, if any. Raises `LocalError` if the
-    name or a key is taken, `roles` or `zone` is invalid, or the authority is a stale backup.
+    name or a key is taken, `zone` is invalid, or the authority is a stale backup.
     """
-    if (problem := roles_problem(roles)) is not None:
-        raise LocalError(f"{problem}. No device was enrolled")
     if zone is not None and zone not in (zones := (await edit_document(venue, ConfigEdit())).zones):
         raise LocalError(f"there is no zone {zone!r} (zones: {', '.join(zones)}); no device was enrolled")
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
@@ -175,15 +176,33 @@ async def _record_zones(manager: Device, authority: Authority) -> None:
     """Copy the zones of the device list into the venue configuration, where devices and dashboards read them."""
     if (config := manager.venue.document()) is None:
         return
-    recorded, listed = dict(config.device_zones), (record.place for record in read_code_records(authority))
-    changes = [
-        (one.name, one.zone or "")
-        for one in listed
-        if one.zone != recorded.get(one.name) and (one.zone is None or one.zone in config.zones)
-    ]
+    enrolled = {folded_name(device.name): device.name for device in authority.active_devices()}
+    listed = {record.place.name: record.place.zone for record in read_code_records(authority) if record.place.zone}
+    # A device that was enrolled by file may be spelt differently in the list. An exact match takes precedence.
+    zones = {enrolled.get(folded_name(name), name): zone for name, zone in listed.items()} | listed
+    recorded = dict(config.device_zones)
+    changes = [(name, zone) for name, zone in zones.items() if zone != recorded.get(name) and zone in config.zones]
     with suppress(QuotaExhausted, BadEdit):  # Enrolment and revocation must work even then.
-        for start in range(0, len(changes), _ZONES_PER_EDIT):
-            await append_edit(manager, ConfigEdit(device_zones=tuple(changes[start : start + _ZONES_PER_EDIT])))
+        await _append_zones(manager, changes)
+
+
+async def pin_default_zone(venue: Path) -> str | None:
+    """Record an event's only zone for the devices that rely on it, and return it if any do.
+
+    Once a second zone is added, they would otherwise refuse their next start.
+    """
+    async with open_manager(venue) as manager:
+        if (config := manager.venue.document()) is None or len(config.zones) != 1:
+            return None
+        names = {device.name for device in manager.devices.all() if needs_zone(device.roles)}
+        changes = [(name, config.zones[0]) for name in sorted(names - dict(config.device_zones).keys())]
+        await _append_zones(manager, changes)
+    return config.zones[0] if changes else None
+
+
+async def _append_zones(manager: Device, changes: Sequence[tuple[str, str]]) -> None:
+    for start in range(0, len(changes), _ZONES_PER_EDIT):
+        await append_edit(manager, ConfigEdit(device_zones=tuple(changes[start : start + _ZONES_PER_EDIT])))
 
 
 async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:

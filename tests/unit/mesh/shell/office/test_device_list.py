@@ -4,6 +4,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from mesh.cli import main
 from mesh.commands.device import REQUEST_FILE, device
 from mesh.commands.venue import venue
 from mesh.core.join import DeviceAssignment
@@ -74,8 +75,48 @@ def test_longest_names_fit_and_are_recorded_once(event):
     assert len(trio.run(edit_document, event, ConfigEdit()).device_zones) == len(rows)
 
 
-def test_unknown_zone_and_a_selling_ledger_are_refused(event):
+def test_unknown_zone_is_refused(event):
     assert "there is no zone 'west'" in enrol("Bar", "--device=bar", "--zone=west", exit_code=2)
-    assert "cannot be combined" in enrol("Bar", "--device=bar", "--role=settlement", exit_code=2)
-    assert "line 2: the role settlement" in list_devices(event, "All,reader till gateway settlement,north", exit_code=2)
     assert "Enrolled" in enrol("Bar", "--device=bar")
+
+
+def test_selling_ledger_is_enrolled_as_in_earlier_releases_but_with_a_warning(event):
+    enrolled = enrol("Bar", "--device=bar", "--role=settlement", "--zone=north")
+    listed = list_devices(event, "All,reader till gateway settlement,north")
+    assert "Enrolled" in enrolled and "Created 1 code" in listed
+    diagnosed = CliRunner().invoke(main, ["doctor", "--dir=bar", "--no-network"]).output
+    assert all("cannot keep the ledger" in " ".join(text.split()) for text in (enrolled, listed, diagnosed))
+
+
+def test_list_names_the_devices_that_need_a_zone(event):
+    output = list_devices(event, "Gate,gateway settlement,\nLedger,settlement,\nBar,reader,north\nTill,till,")
+    assert "The list gives no zone to 'Gate', 'Till'." in output
+
+
+@pytest.mark.parametrize("spelling", ["Bar", "BAR"])
+def test_zone_that_is_added_to_the_list_reaches_an_enrolled_device(event, tmp_path, spelling):
+    list_devices(event, f"{spelling},reader,")
+    enrol("Bar", "--device=bar")
+    output = list_devices(event, f"{spelling},reader,Süd")
+    assert "will start in zone Süd" in output and "Not published yet" in output and "differs" not in output
+    assert trio.run(edit_document, event, ConfigEdit()).zone_of("Bar") == "Süd"
+    assert "Not published" not in list_devices(event, f"{spelling},reader,Süd")
+
+
+def test_name_in_another_case_gets_the_listed_zone(event, tmp_path):
+    list_devices(event, "KÄSEBAR,reader,Süd")
+    enrol("Käsebar", "--device=bar")
+    assert starting_zone(tmp_path / "bar") == "Süd"
+    assert 'zone "Süd" venue configuration' in run(main, "device", "settings", "--dir=bar")
+
+
+def test_devices_stay_in_the_first_zone_when_a_second_is_added(event, tmp_path):
+    run(venue, "edit", "--remove-zone=north", "--venue=event")
+    enrol("Bar", "--device=bar")
+    enrol("Terrace", "--device=terrace")
+    assert "stay in Süd" in run(venue, "edit", "--add-zone=east", "--venue=event")
+    list_devices(event, "Bar,reader,\nTerrace,reader,east")
+    run(venue, "starter", "--out=update", "--venue=event")
+    for name in ("bar", "terrace"):
+        run(device, "load", "update", f"--dir={name}")
+    assert [starting_zone(tmp_path / name) for name in ("bar", "terrace")] == ["Süd", "east"]
