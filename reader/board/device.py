@@ -55,6 +55,11 @@ class BoardDevice:
         return _is_device(self.directory)
 
     @property
+    def has_joined(self) -> bool:
+        """False while the directory has only the keys of an enrolment request."""
+        return any((self.directory / name).exists() for name in (CERTIFICATE_FILE, OWN_FILE, REPLICA_FILE))
+
+    @property
     def is_enrolled(self) -> bool:
         """True once an enrolment has run to its end."""
         has_data = any((self.directory / name).exists() for name in (SAVED_BOOTSTRAP_FILE, OWN_FILE))

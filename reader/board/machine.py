@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError, StorageError
+from mesh.shell.doctor.checks import NOT_READY, READY
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.system.files import sync_directory
 
@@ -103,17 +104,25 @@ class Machine:
         return [package for package, program in needed.items() if not self.has_program(program)]
 
     def run_doctor(self, directory: Path) -> bool:
-        """Print the report of `tapmesh doctor`, run with the service's permissions. Return True if it is READY."""
+        """Run `tapmesh doctor` with the service's permissions, and return True if it is READY.
+
+        Its report is printed without the verdict, because the board may not be ready for other reasons.
+        """
         user = pwd.getpwnam(SERVICE_USER)
         done = subprocess.run(
             [sys.executable, "-m", "mesh", "doctor", "--dir", str(directory)],
             stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            text=True,
             cwd="/",
             user=user.pw_uid,
             group=user.pw_gid,
             extra_groups=os.getgrouplist(SERVICE_USER, user.pw_gid),
             check=False,
         )
+        for line in done.stdout.splitlines():
+            if not line.startswith((READY, NOT_READY)):
+                self.say(line)
         return done.returncode == 0
 
     def is_serving(self, directory: Path) -> bool:

@@ -33,7 +33,7 @@ def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) 
             machine.say(f"Retired already: this board belongs to no event. {_NEXT}")
             return
         device.require_no_foreign_process()
-        own = device.own_settings()
+        own, has_joined = device.own_settings(), device.has_joined
         kept = plan.hardware_settings(
             device.saved_settings(), own[device.directory / SETTINGS_FILE], frozenset(LANGUAGES)
         )
@@ -54,7 +54,10 @@ def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) 
         machine.say(f"{MACHINE_SETTINGS} still sets {', '.join(remaining)}: check that this suits the next event.")
     for obstacle in findings.obstacles:
         machine.say(f"Warning: {obstacle.problem}.")
-    machine.say(f"The event's data and keys are in {target}. Nothing was deleted.")
+    if has_joined:
+        machine.say(f"The event's data and keys are in {target}. Nothing was deleted.")
+    else:
+        machine.say(f"This board never finished joining, so it has no sales. Its unused keys are in {target}.")
     machine.say(f"Retired{' with unfinished business: keep that directory' if findings.obstacles else ''}. {_NEXT}")
 
 

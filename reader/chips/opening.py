@@ -167,7 +167,10 @@ def _reset_baud_rate(transport: Any) -> bool:
 def _explain_usb_error(code: int | None, error: Exception) -> str:
     match code:
         case errno.ENOENT:
-            return "no NFC reader is available on USB, because libusb is missing: run 'apt-get install libusb-1.0-0'"
+            return (
+                "no NFC reader is available on USB, because libusb is missing: run 'apt-get install libusb-1.0-0'. A "
+                f"reader on a serial adapter needs no library: plug it in, and use '--device {EXAMPLE_SERIAL_PATH}'"
+            )
         case _ if code in _BUSY:
             return (
                 f"the NFC reader is in use by a kernel driver or another program: run '{setup_command()}' to disable "

@@ -120,7 +120,7 @@ class Site:
 
     def set_up(self, machine, command, code):
         output = self.organiser.type(machine, command, code).stdout
-        assert output.splitlines()[-1].startswith("READY"), output
+        assert output.splitlines()[-1].startswith("READY") and output.count("READY") == 1, output
 
     def retire(self, machine, command):
         """A device refuses until the ledger's last acknowledgement has reached it, so try again."""

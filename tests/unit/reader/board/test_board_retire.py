@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from mesh.core.kinds import Kind, Operation, Role
+from mesh.shell.identity.enrolment import make_device
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from reader.orders.intent import Intent, OpenIntent
 from reader.orders.order import order_for_amount
@@ -178,3 +179,10 @@ def test_stopped_gateway_cannot_vouch_for_its_backend(board, night):
     (board.device / "device.toml").write_text('upstream = "json+https://shop.example/taps"')
     board.running = set()
     assert "must be running" in board.tapmesh("retire", code=2)
+
+
+def test_board_that_never_joined_has_only_unused_keys(board):
+    board.device.parent.mkdir(parents=True, exist_ok=True)
+    make_device(board.device, "Bar A")
+    assert "never finished joining" in board.tapmesh("retire")
+    assert not board.device.exists() and any(board.device.parent.glob("retired/*/log.key"))
