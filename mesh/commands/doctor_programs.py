@@ -6,8 +6,9 @@ It parses each program's real command, with the device's settings, and runs the 
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Sequence
-from contextlib import chdir, nullcontext
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -142,7 +143,7 @@ def _run_preflight(preflight: Preflight, invocation: Invocation, directory: Path
     cwd = None if invocation.process is None else processes.working_directory(invocation.process)
     directory = directory if cwd is None else directory.absolute()
     arguments = [*invocation.arguments, "--dir", str(directory)]
-    with nullcontext() if cwd is None else chdir(cwd):
+    with _working_in(cwd):
         context = with_settings(preflight.command).make_context(" ".join(invocation.words), arguments)
         if invocation.program in _DEVICE_PROGRAMS:
             report.flags = dict(_flags(context))
@@ -150,6 +151,22 @@ def _run_preflight(preflight: Preflight, invocation: Invocation, directory: Path
             if context.params.get(name) is not None:
                 validate(context.params[name], directory)
         report.ports = preflight.check(context.params)
+
+
+@contextmanager
+def _working_in(directory: Path | None) -> Iterator[None]:
+    """Change directory where that is permitted. Under `sudo -u`, the caller's own is often not."""
+    previous = None
+    if directory is not None:
+        with suppress(OSError):
+            previous = Path.cwd()
+            os.chdir(directory)
+    try:
+        yield
+    finally:
+        if previous is not None:
+            with suppress(OSError):
+                os.chdir(previous)
 
 
 def _flags(context: click.Context) -> Iterator[tuple[str, SettingValue]]:

@@ -161,6 +161,8 @@ def reach_first_settled_sale(site, event):
     event.sell(site.b, "ada", 1, "Beer")
     event.wait_until_settled()
     assert [len(site.organiser.typed[bar.machine.name]) for bar in site.bars] == [2, 2]
+    # The service's user cannot enter the organiser's home directory.
+    site.a.machine.run(f"chmod 700 . && sudo -u tapmesh tapmesh doctor --no-network --dir {DEVICE_DIRECTORY}")
 
 
 def cut_power(site, event):
