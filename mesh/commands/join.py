@@ -135,9 +135,9 @@ def enrol_from_list(
     created, listed = format_count(len(issued), "code"), format_count(len(invitations), "device")
     echo(f"Created {created} for {listed}. A code works once, and only for its device.")
     echo_lines(_mismatch_lines(invitations, venue))
-    if placed := [invitation.place for invitation in invitations if invitation.gets_zone]:
+    if placed := [invitation for invitation in invitations if invitation.gets_zone]:
         trio.run(build_bootstrap, venue)
-        echo_lines(f"{one.name} will start in zone {one.zone}, unless its own settings name one." for one in placed)
+        echo_lines(invitation.zone_notice for invitation in placed)
     if page is not None and issued:
         echo(f"Printable page: {page}. Keep it secret: anyone who has it can join as these devices.")
     if issued:

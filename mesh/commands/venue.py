@@ -349,8 +349,8 @@ def edit(  # noqa: PLR0913  (one for each option)
         )
         result = trio.run(change_settings, venue, change)
     _print_configuration(result.config)
-    if result.kept_zone is not None:
-        echo_lines(["", f"Devices without a zone of their own stay in {result.kept_zone}."])
+    if result.notes:
+        echo_lines(["", *result.notes])
     if pin := result.pin:
         echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
 

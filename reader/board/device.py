@@ -15,7 +15,9 @@ from mesh.commands.output import most_severe_error
 from mesh.commands.running import run_interruptible
 from mesh.core.join import CodeAlreadyUsed
 from mesh.core.join_code import JoinCode
+from mesh.core.programs import needs_zone
 from mesh.errors import TapmeshError
+from mesh.shell.doctor.settings import default_zone
 from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
 from mesh.shell.join.client import DeviceMismatch, join_venue
@@ -85,16 +87,22 @@ class BoardDevice:
                 "Nothing was changed"
             )
 
-    def enrol(self, code: JoinCode, at: Endpoint | None, interface: str | None) -> None:
+    def enrol(self, code: JoinCode, at: Endpoint | None, settings: Settings) -> None:
         """Join the code's event. On an enrolled board, check that the code is this device's."""
+        interface = value if isinstance(value := settings.get("interface"), str) else None
         digest, used = hashlib.sha256(str(code).encode()).hexdigest().encode(), self.directory / _USED_CODE_FILE
         with self.machine.as_service_user():
-            if used.exists() and used.read_bytes() == digest:
+            if used.exists() and used.read_bytes() == digest and not self._lacks_zone(settings):
                 return
             with suppress(OSError):
                 self.directory.rmdir()  # systemd creates an empty one for a unit that is started too early.
             self._join(code, at, interface)
             replace_advisory_file(used, digest)
+
+    def _lacks_zone(self, settings: Settings) -> bool:
+        """Such a device cannot start, so only joining again brings it a zone that the office has added since."""
+        roles = read_device_certificates(self.directory)[1].roles
+        return needs_zone(roles) and "zone" not in settings and default_zone(self.directory) is None
 
     def _join(self, code: JoinCode, at: Endpoint | None, interface: str | None) -> None:
         name = read_device_certificates(self.directory)[1].name if self.is_enrolled else None

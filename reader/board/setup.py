@@ -146,8 +146,7 @@ class _Setup:
         if device.exists:
             self._machine.give_to_service_user(device.directory)
         if request.code is not None:
-            interface = self._settings.get("interface")
-            device.enrol(request.code, request.at, interface if isinstance(interface, str) else None)
+            device.enrol(request.code, request.at, self._settings)
         root, certificate = read_device_certificates(device.directory)
         self._machine.say(
             f"This board is {certificate.name} ({roles_text(certificate)}), venue fingerprint {root.fingerprint}."

@@ -143,7 +143,7 @@ def _invite(form: Submission, assignments: Sequence[DeviceAssignment], notes: li
         trio.run(build_bootstrap, form.venue)
     for one in invitations:
         if one.gets_zone:
-            notes.append(f"{one.place.name} will start in zone {one.place.zone}, unless its own settings name one.")
+            notes.append(one.zone_notice)
         elif one.code is None:
             reason = "is already enrolled" if one.standing is JoinCodeStatus.JOINED else "already has an unused code"
             notes.append(f"{one.place.name} {reason}.")

@@ -195,6 +195,8 @@ def _apply(form: Submission, change: SettingsChange) -> Done:
         return Done(f"Manager's PIN, to replace a wristband without its code: {result.pin}. Write it down now.", _SAVED)
     if (warning := vat_number_warning(change.seller.get("vat_number"))) is not None:
         return Done(warning, _SAVED)
+    if result.notes:
+        return Done(" ".join(result.notes), _SAVED)
     return Done(_SAVED if result.has_changed else "The settings are unchanged.")
 
 

@@ -110,6 +110,8 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
     if not isinstance(device.identity, Identity) or not device.is_in_mesh:
         return [Diagnosis("settings", Severity.GOOD, format_count(len(settings.values), "setting"), facts=facts)]
     todo = f'set zone = "NAME" in {device.directory / SETTINGS_FILE}'
+    if not (device.directory / SETTINGS_FILE).exists():
+        todo = f"on a board, run 'sudo tapmesh board setup --zone NAME'; elsewhere, {todo}"
     todo += f"; available zones: {', '.join(zones)}" if zones else ""
     try:
         chosen = choose_zone(zone, document, device.identity.certificate)

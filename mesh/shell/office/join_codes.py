@@ -56,6 +56,14 @@ class InvitationResult:
     gets_zone: bool = False
     """True for a device that was enrolled without a zone, and takes the listed one. `build_bootstrap` records it."""
 
+    @property
+    def zone_notice(self) -> str:
+        """The message for a device that `gets_zone`."""
+        return (
+            f"{self.place.name} will start in zone {self.place.zone}, unless its own settings name one. If it cannot "
+            "start without a zone, it cannot sync either: repeat its 'board setup' or 'join' with its code."
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class JoinOffice:

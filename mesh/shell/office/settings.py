@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from mesh.core.access_code import parse_page_address
 from mesh.core.cash_rounding import default_increment, parse_increment
@@ -17,10 +17,12 @@ from mesh.core.ledger_address import parse_ledger_address
 from mesh.entries.rules import RULES_REISSUE_CODE
 from mesh.errors import LocalError
 from mesh.shell.office.seller import require_fiscal_vat_number
-from mesh.shell.office.venue import allow_small_chips, edit_document, pin_default_zone, upgrade_rules
+from mesh.shell.office.venue import allow_small_chips, devices_in_zones, edit_document, pin_default_zone, upgrade_rules
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
 from mesh.views.config.document import VenueConfig
 from mesh.views.config.override_pin import new_override_pin
+
+_NAMES_MAX: Final = 5
 
 
 class ZeroCap(LocalError):
@@ -53,8 +55,8 @@ class ChangedSettings:
     has_changed: bool
     pin: str
     """The manager's new PIN for reissues, or "". It cannot be read again."""
-    kept_zone: str | None = None
-    """The event's former only zone, if devices without a zone of their own stay in it."""
+    notes: tuple[str, ...] = ()
+    """What the change means for devices."""
 
 
 def new_event_fields(name: str, currency: str, zones: Iterable[str], cap: str, rounding: str | None) -> ConfigFields:
@@ -96,8 +98,22 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
     )
     has_changed = change.allow_ntag or change.newest_rules or edit != ConfigEdit()
     kept_zone = await pin_default_zone(venue) if edit.zones_added else None
+    displaced = await devices_in_zones(venue, edit.zones_removed) if edit.zones_removed else []
     config = await edit_document(venue, edit)
-    return ChangedSettings(config, has_changed, pin, kept_zone if kept_zone in config.zones else None)
+    notes = [f"Devices without a zone of their own stay in {kept_zone}."] if kept_zone in config.zones else []
+    if edit.zones_removed:
+        notes.append(_describe_removal(displaced))
+    return ChangedSettings(config, has_changed, pin, tuple(notes))
+
+
+def _describe_removal(listed: Sequence[str]) -> str:
+    """The office does not know the zones in devices' own settings, so it cannot say that nobody is affected."""
+    more = f" and {len(listed) - _NAMES_MAX} more" if len(listed) > _NAMES_MAX else ""
+    such_as = f", such as {', '.join(listed[:_NAMES_MAX])}{more}" if listed else ""
+    return (
+        f"Give a new zone to any device in a removed one{such_as}. Otherwise it may not start again, or may not find "
+        "the other devices."
+    )
 
 
 def _changed_fields(change: SettingsChange, config: VenueConfig) -> dict[str, object]:

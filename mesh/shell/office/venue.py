@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 import shutil
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -22,6 +22,7 @@ from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_respon
 from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.programs import needs_zone
+from mesh.core.zone import plain_zone
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
@@ -189,15 +190,25 @@ async def _record_zones(manager: Device, authority: Authority) -> None:
 async def pin_default_zone(venue: Path) -> str | None:
     """Record an event's only zone for the devices that rely on it, and return it if any do.
 
-    Once a second zone is added, they would otherwise refuse their next start.
+    Once a second zone is added, they would otherwise refuse to start. This includes those that have yet to join.
     """
     async with open_manager(venue) as manager:
         if (config := manager.venue.document()) is None or len(config.zones) != 1:
             return None
         names = {device.name for device in manager.devices.all() if needs_zone(device.roles)}
+        with suppress(LocalError):  # A further manager has no device list.
+            listed = (record.place for record in read_code_records(open_authority(venue / AUTHORITY_DIRECTORY)))
+            names |= {place.name for place in listed if place.zone is None and needs_zone(place.roles)}
         changes = [(name, config.zones[0]) for name in sorted(names - dict(config.device_zones).keys())]
         await _append_zones(manager, changes)
     return config.zones[0] if changes else None
+
+
+async def devices_in_zones(venue: Path, zones: Collection[str]) -> list[str]:
+    """Return the names that the venue configuration places in these zones."""
+    async with open_manager(venue) as manager:
+        config, plain = manager.venue.document(), set(map(plain_zone, zones))
+    return [] if config is None else [name for name, zone in config.device_zones if plain_zone(zone) in plain]
 
 
 async def _append_zones(manager: Device, changes: Sequence[tuple[str, str]]) -> None:

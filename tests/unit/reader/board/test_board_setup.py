@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from gateway.fiscal.setup import key_path
+from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
+from mesh.shell.office.join_codes import open_office
 from mesh.shell.service.settings import MACHINE_FILE_VARIABLE, read_settings
 from mesh.shell.system.lock import lock_directory
 from reader.board import access_point, kiosk
@@ -96,6 +98,16 @@ def test_right_code_works_after_another_boards_used_code(office, board, enrolled
     assert "already used" in board.tapmesh(*enrolled[1], code=3)
     assert board.files() == before
     board.tapmesh(*joining(office), "--nfc", "none")
+
+
+def test_repeating_the_code_fetches_a_zone_that_was_listed_later(office, board):
+    (code,) = office.invite("Unplaced", zone=None)
+    board.tapmesh("setup", code, "--at", office.at, "--nfc", "none")
+    assert read_settings(board.device).text("zone") is None
+    row = DeviceAssignment("UNPLACED", frozenset({Role.READER}), "south")
+    open_office(office.venue).invite([row], until_s=None, now_s=0, anew=False)
+    board.tapmesh("setup", code, "--at", office.at)
+    assert read_settings(board.device).text("zone") == "south"
 
 
 def test_missing_printer_is_reported(bar):

@@ -114,9 +114,12 @@ def test_devices_stay_in_the_first_zone_when_a_second_is_added(event, tmp_path):
     run(venue, "edit", "--remove-zone=north", "--venue=event")
     enrol("Bar", "--device=bar")
     enrol("Terrace", "--device=terrace")
+    list_devices(event, "Late,reader,")
     assert "stay in Süd" in run(venue, "edit", "--add-zone=east", "--venue=event")
+    enrol("Late", "--device=late")
     list_devices(event, "Bar,reader,\nTerrace,reader,east")
     run(venue, "starter", "--out=update", "--venue=event")
     for name in ("bar", "terrace"):
         run(device, "load", "update", f"--dir={name}")
-    assert [starting_zone(tmp_path / name) for name in ("bar", "terrace")] == ["Süd", "east"]
+    assert [starting_zone(tmp_path / name) for name in ("bar", "terrace", "late")] == ["Süd", "east", "Süd"]
+    assert "in a removed one, such as Terrace." in run(venue, "edit", "--remove-zone=east", "--venue=event")
