@@ -8,13 +8,14 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.support.browser.chromium import Chromium
-from tests.support.processes.programs import parse_event
+from tests.support.processes.programs import eventually, parse_event
 
 CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
 DEMO_S_MAX = 240
@@ -30,6 +31,16 @@ def play(out: Path, *options: str) -> dict[str, Any]:
 def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(CHECKER), *map(str, arguments)]
     return subprocess.run(command, capture_output=True, text=True, timeout=DEMO_S_MAX, check=False)
+
+
+def running_commands(group):
+    """Return the command lines of a process group. A process that has exited but is not yet reaped has none."""
+    commands = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(ProcessLookupError, FileNotFoundError):
+            if os.getpgid(int(process.name)) == group and (line := (process / "cmdline").read_text()):
+                commands.append(line.split("\0"))
+    return commands
 
 
 @pytest.mark.long
@@ -107,11 +118,13 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
             page.until("/Courier/.test(document.querySelector('.map').textContent)")
             page.navigate(office["address"])
             page.until("document.querySelector('nav') && document.querySelector('#report .case')")
+            assert any(words[0] == sys.executable and "office" in words for words in running_commands(demo.pid))
         finally:
             os.killpg(demo.pid, signal.SIGINT)
         assert (demo.communicate(timeout=DEMO_S_MAX)[1], demo.returncode) == (b"", 0)
-    with pytest.raises(ProcessLookupError):
-        os.killpg(demo.pid, 0)
+    assert not [words for words in running_commands(demo.pid) if words[0] == sys.executable]
+    # Importing nfcpy runs the C compiler to find a library, and an interrupted compiler may outlive its parent.
+    eventually(lambda: not running_commands(demo.pid))
     assert not Path(dashboard["directory"]).exists()
 
 
