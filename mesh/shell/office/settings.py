@@ -101,6 +101,12 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
     displaced = await devices_in_zones(venue, edit.zones_removed) if edit.zones_removed else []
     config = await edit_document(venue, edit)
     notes = [f"Devices without a zone of their own stay in {kept_zone}."] if kept_zone in config.zones else []
+    notes += [
+        f"{added} and {other} differ only in case, but are separate zones. If that is a mistake, remove one."
+        for added in edit.zones_added
+        for other in config.zones
+        if added != other and added.casefold() == other.casefold()
+    ]
     if edit.zones_removed:
         notes.append(_describe_removal(displaced))
     return ChangedSettings(config, has_changed, pin, tuple(notes))

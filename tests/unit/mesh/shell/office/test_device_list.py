@@ -123,3 +123,8 @@ def test_devices_stay_in_the_first_zone_when_a_second_is_added(event, tmp_path):
         run(device, "load", "update", f"--dir={name}")
     assert [starting_zone(tmp_path / name) for name in ("bar", "terrace", "late")] == ["Süd", "east", "Süd"]
     assert "in a removed one, such as Terrace." in run(venue, "edit", "--remove-zone=east", "--venue=event")
+
+
+def test_zone_that_differs_only_in_case_is_added_with_a_warning(event):
+    assert "North and north differ only in case" in run(venue, "edit", "--add-zone=North", "--venue=event")
+    assert "differ only in case" not in run(venue, "edit", "--add-zone=east", "--venue=event")
