@@ -32,7 +32,7 @@ PLACE_LABELS: Final = {
     "on phones": "sales not settled: on courier phones",
     "at the gateway": "sales not settled: at the gateway",
     "in the ledger": "sales settled",
-    "bank payouts": "paid to bank accounts",
+    "bank payouts": "signed bank payouts",
     "donations": "donated",
 }
 STATE_LABELS: Final = {BY_COURIER: "awaiting a courier"} | {state: state.replace("_", " ") for state in DeviceState}

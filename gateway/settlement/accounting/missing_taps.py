@@ -1,8 +1,9 @@
 """Infers taps whose entries have not arrived, for example because their device failed or is still offline.
 
-Every tap includes the wristband record that it read. If no stored entry wrote that record, an entry is missing, and the
-adjacent records reveal its amount (`mesh.views.wristbands.gaps`). A record identifies its writer only by a few bytes
-that cannot be authenticated here, so the results are advisory and nothing is posted.
+Every tap includes the wristband record that it read, and a reissue the one that it replaced. If no stored entry wrote
+that record, an entry is missing, and the adjacent records reveal its amount (`mesh.views.wristbands.gaps`). A record
+identifies its writer only by a few bytes that cannot be authenticated here, so the results are advisory and nothing is
+posted.
 """
 
 from __future__ import annotations
@@ -13,16 +14,17 @@ from gateway.settlement.accounting.ledger import AbortIndex
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.results import MissingTaps
 from gateway.settlement.accounting.rows import LedgerRows
-from mesh.entries.transaction import BLANK, MOVED_AWAY
+from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id
-from mesh.views.wristbands.gaps import Gap, KnownRecord, gap_ending_at, known_record
+from mesh.views.wristbands.gaps import Gap, gap_ending_at, known_record
+from mesh.views.wristbands.missing_writes import missing_records, record_consumed
 
 
 def find_missing_taps(rows: LedgerRows, logs: LedgerLogs, aborts: AbortIndex, limit: int) -> list[MissingTaps]:
     """Summarise the gaps of up to `limit` wristbands by writing device. An unknown device has an empty name."""
     names = {log.context.author.log_key: log.certificate.name for log in logs.by_id.values()}
     gaps: defaultdict[str, list[Gap]] = defaultdict(list)
-    for wristband in rows.prefetch_taps(rows.unexplained_cards(BLANK, MOVED_AWAY, limit)):
+    for wristband in rows.prefetch_taps(rows.unexplained_cards(BLANK, limit)):
         for record, gap in _find_gaps(rows, logs, wristband):
             writers = [log_key for log_key in names if is_writer(record, key_id(log_key))]
             hashed = known_record(decode_record(record)).hash
@@ -43,16 +45,17 @@ def find_missing_taps(rows: LedgerRows, logs: LedgerLogs, aborts: AbortIndex, li
 
 def _find_gaps(rows: LedgerRows, logs: LedgerLogs, wristband: bytes) -> list[tuple[bytes, Gap]]:
     """Return each gap in a wristband's history, with the record that ends it."""
-    written: dict[bytes, KnownRecord] = {}
-    read: dict[bytes, bytes] = {}
-    for tx in rows.taps(wristband):
-        if tx.operation == MOVED_AWAY:
-            continue
-        tap = logs.tap(tx)
-        written[tx.written] = known_record(decode_record(tap.written[:RECORD_BYTES]))
-        if tap.witness:
-            read[tx.consumed] = tap.witness[:RECORD_BYTES]
-    missing = {hashed: record for hashed, record in read.items() if hashed not in written}
+    taps = rows.taps(wristband)
+
+    def record_read(tx: Transaction) -> bytes:
+        return record_consumed(logs.tap(tx), tx)
+
+    written = {
+        tx.written: known_record(decode_record(logs.tap(tx).written[:RECORD_BYTES]))
+        for tx in taps
+        if tx.operation != MOVED_AWAY
+    }
+    missing = {hashed: record_read(tx) for hashed, tx in missing_records(taps, record_read).items()}
     presented = {hashed: known_record(decode_record(record)) for hashed, record in missing.items()}
     known = [*written.values(), *presented.values()]
     return [(missing[hashed], gap_ending_at(presented[hashed], known)) for hashed in sorted(missing)]

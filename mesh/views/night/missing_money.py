@@ -4,12 +4,13 @@
   its writer. If the record before it is unknown too, other devices may have made the earlier writes.
 * The ledger has acknowledged more of a log than is stored here, with the sum of its sales.
 
-Both can describe the same taps, so they are not added.
+Both can describe the same taps, so they are not added. A record that only a reissue names is a till's unsigned claim,
+so it is reported apart from these, and holds no night open.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -25,7 +26,7 @@ from mesh.views.night.registers import MoneyLog
 from mesh.views.night.scope import NightIndex
 from mesh.views.night.wristbands import TapReader
 from mesh.views.wristbands.gaps import KnownRecord, balance_fall, gap_ending_at, known_record
-from mesh.views.wristbands.missing_writes import unexplained_reads
+from mesh.views.wristbands.missing_writes import missing_records, unexplained_reads
 
 WRISTBANDS_MAX: Final = 1000
 """The most wristbands whose gaps are examined. Each takes a signature check, and fewer still give a lower bound."""
@@ -99,6 +100,26 @@ def find_missing_on_wristbands(
     return missing
 
 
+def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: list[bytes]) -> Counter[str]:
+    """Return the amounts that only the reissues of these wristbands show, by the name of the last writer."""
+    amounts, writers = Counter[str](), _Writers(holdings)
+    unfinished = {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(holdings.views)}
+    for card in cards:
+        taps = holdings.views.cards.taps(card)
+        transactions = tuple(txn for txn, _ in taps)
+        missing = missing_records(transactions, reader.record_consumed)
+        records = {consumed: reader.record_consumed(txn) for consumed, txn in missing.items()}
+        known = {*map(_known, records.values()), *(_known(data) for txn, data in taps if txn.operation != MOVED_AWAY)}
+        for consumed in records.keys() - {txn.consumed for txn in unexplained_reads(transactions)}:
+            writer = writers.named_in(records[consumed])
+            if writer is None or writer.log_key in holdings.views.cards.given_up_by(consumed):
+                continue
+            is_single, debits_minor, credits_minor = _amounts(_known(records[consumed]), known)
+            if not is_single or (writer.serial, card, debits_minor + credits_minor) not in unfinished:
+                amounts[writer.name] += debits_minor + credits_minor
+    return amounts
+
+
 def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightIndex) -> dict[int, int]:
     """Return the newest night in which evidence of a device's missing entries turned up, by serial."""
     return {
@@ -153,9 +174,10 @@ class _Writers:
 
     def find(self, witness: bytes) -> DeviceCertificate | None:
         """Return the device that signed a record. A small chip has no signature, so its reader has to be believed."""
-        if witness[0] != PACKED_VERSION:
-            return self._devices.sealer(witness)
-        named = [device for key, device in self._key_ids if is_writer(witness, key)]
+        return self.named_in(witness) if witness[0] == PACKED_VERSION else self._devices.sealer(witness)
+
+    def named_in(self, record: bytes) -> DeviceCertificate | None:
+        named = [device for key, device in self._key_ids if is_writer(record, key)]
         return named[0] if len(named) == 1 else None
 
 

@@ -16,7 +16,12 @@ from mesh.views.night.division import Night
 from mesh.views.night.drawers import drawer_problems, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
-from mesh.views.night.missing_money import MissingMoney, doubted_devices, find_missing_money
+from mesh.views.night.missing_money import (
+    MissingMoney,
+    doubted_devices,
+    find_missing_before_reissues,
+    find_missing_money,
+)
 from mesh.views.night.registers import LogTotals, read_registers
 from mesh.views.night.report import (
     Case,
@@ -71,6 +76,7 @@ class EventMoney:
         registers = read_registers(holdings, self.unposted, index)
         logs = {log.log_id: log for of_register in registers.values() for log in of_register}
         missing = find_missing_money(holdings, reader, self._wristbands.with_gaps, logs)
+        self._before_reissues = find_missing_before_reissues(holdings, reader, self._wristbands.replaced)
         stored = [part for log in logs.values() for part in log.nights]
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
         self._shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
@@ -96,7 +102,7 @@ class EventMoney:
             problems=(
                 *drawer_problems(drawers, closed, wording),
                 *loss_problems(self._losses, self._cases, wording),
-                *_unattributed_problems(holdings, event.missing, wording),
+                *_unattributed_problems(holdings, event.missing, self._before_reissues, wording),
             ),
             doubted=doubted_devices(event.missing, self._index),
             nights=tuple(_night_figures(night, event.stored) for night in self._nights),
@@ -199,10 +205,10 @@ def _unsettled_missing_sales(holdings: Holdings, missing: Mapping[int | None, Mi
 
 
 def _unattributed_problems(
-    holdings: Holdings, missing: Mapping[int | None, MissingMoney], wording: Wording
+    holdings: Holdings, missing: Mapping[int | None, MissingMoney], before_reissues: Counter[str], wording: Wording
 ) -> Iterator[Problem]:
     """Yield one problem for the taps that no device's `missing_minor` includes, unless the ledger may have them."""
-    amounts = Counter[str]()
+    amounts = before_reissues.copy()
     for device in holdings.views.devices.all():
         if (found := missing.get(device.serial)) is not None and not found.settled_minor:
             amounts[device.name] += found.shared_debits_minor + found.shared_credits_minor
@@ -213,4 +219,7 @@ def _unattributed_problems(
             f"They were last tapped at {subject}."
         )
         remedy = "Connect the bars that have not synced, or send a courier. This then clears."
+        revoked = holdings.views.trust.revocations
+        if any(device.name in names and device.serial in revoked for device in holdings.views.devices.all()):
+            remedy += " A revoked bar cannot sync: its taps are not in the ledger, so add them to the closing sheet."
         yield Problem("missing_taps", Severity.WARNING, subject, text, remedy, amounts.total())

@@ -33,6 +33,8 @@ class WristbandFindings:
     """The wristbands with a tap that read a record which no stored tap wrote."""
     bank_payouts_minor: int
     donations_minor: int
+    replaced: list[bytes] = field(default_factory=list)
+    """The wristbands whose balance was moved to another one."""
     losses: list[AttributedLoss] = field(default_factory=list)
     unposted: defaultdict[bytes, dict[bytes, int]] = field(default_factory=lambda: defaultdict(dict))
     """The seqs of the aborted, repeated and unfounded taps, by log id and entry id prefix."""
@@ -80,6 +82,8 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
                 findings.unposted[log_ids[txn.log]][txn.entry_id] = txn.seq
         if any(unexplained_reads(transactions)):
             findings.with_gaps.append(card)
+        if any(txn.operation == MOVED_AWAY for txn in transactions):
+            findings.replaced.append(card)
         is_overdrawn = account.balance_minor < 0
         is_waiting = is_overdrawn and has_gaps(transactions, views.cards.given_up_by, reader.record_consumed)
         for loss in explain_losses(account, in_suspense, reader.is_revoked, has_gaps=is_waiting):

@@ -32,17 +32,23 @@ def has_gaps(
     """
     facts = list(facts)
     known = {BLANK, *(txn.written for txn in facts)}
-    missing = {txn.consumed: txn for txn in facts if txn.consumed not in known}
-    if not missing:
-        return False
-    reissues = [txn for txn in facts if txn.operation == MOVED_AWAY]
-    if len(reissues) > 1:
-        virtual = {record_hash(record_after_reissue(record_read(reissue)))[:HASH_PREFIX_BYTES] for reissue in reissues}
-        missing = {consumed: txn for consumed, txn in missing.items() if consumed not in virtual}
     return any(
         not (aborting_keys := given_up_by(consumed)) or not _is_aborted_write(record_read(txn), aborting_keys, known)
-        for consumed, txn in missing.items()
+        for consumed, txn in missing_records(facts, record_read).items()
     )
+
+
+def missing_records(
+    facts: Collection[Transaction], record_read: Callable[[Transaction], bytes]
+) -> dict[bytes, Transaction]:
+    """Map each record that a tap read or a reissue replaced, but that no tap wrote, to a transaction that did so."""
+    known = {BLANK, *(txn.written for txn in facts)}
+    missing = {txn.consumed: txn for txn in facts if txn.consumed not in known}
+    reissues = [txn for txn in facts if txn.operation == MOVED_AWAY]
+    if missing and len(reissues) > 1:
+        virtual = {record_hash(record_after_reissue(record_read(reissue)))[:HASH_PREFIX_BYTES] for reissue in reissues}
+        missing = {consumed: txn for consumed, txn in missing.items() if consumed not in virtual}
+    return missing
 
 
 def unexplained_reads(transactions: tuple[Transaction, ...]) -> Iterator[Transaction]:

@@ -194,7 +194,7 @@ def test_the_summary_sets_apart_a_thiefs_top_ups_and_taps_that_are_not_synced(tm
 def test_payouts_reopen_no_night_and_can_be_archived_and_audited(ended, tmp_path, capsys):
     pay_out(ended)
     gateway, archive = ended.replica(), tmp_path / "final.zip"
-    assert "Paid to bank accounts" in tapmesh("night", "--dir", gateway)
+    assert "Signed bank payouts" in tapmesh("night", "--dir", gateway)
     tapmesh("night", "close", gateway, "--out", tmp_path / "night-1.zip")
     tapmesh("night", "close", gateway, "--out", archive)
     report = ended.verify(archive)["report"]
@@ -204,3 +204,15 @@ def test_payouts_reopen_no_night_and_can_be_archived_and_audited(ended, tmp_path
     assert AUDITOR.main(str(ended.root), [str(archive)], RULES_BANK_PAYOUTS) == 0
     accounts = json.loads(capsys.readouterr().out)["accounts"]
     assert (accounts["bank_payouts"], accounts["donations"], accounts["loss"]) == (-3500, -500, 400)
+
+
+def test_sale_of_a_revoked_bar_is_listed_as_not_synced_after_the_wristband_was_replaced(tmp_path):
+    night = ClosingNight(tmp_path)
+    night.office.append(Kind.REVOCATION, night.venue.revocation(night.bar.device, (night.bar, night.bar.head_seq)))
+    night.band.sell(lost := night.open(night.bar.device), 320)
+    Wristband(night.venue, 2).reissue(night.till, night.band, 3180)
+    ledger = night.upload(without=[lost])
+    assert json.loads(tapmesh("settlement", "summary", "--dir", ledger, "--json"))["unsynced_debits_minor"] == 320
+    assert "Taps not synced" in tapmesh("settlement", "show", "--dir", ledger)
+    report = " ".join(tapmesh("night", "--dir", night.replica(without=[lost]), code=6).split())
+    assert "at least EUR 3.20 in taps that have not synced" in report and "A revoked bar cannot sync" in report

@@ -286,3 +286,15 @@ def test_missing_entries_cause_no_false_difference(event):
     held = HeldLogs(event.venue, [control, second])
 
     assert [one.difference_minor for one in held.money().drawers if one.z] == [-100]
+
+
+@pytest.mark.parametrize("mac_key", [None, bytes(16)], ids=["signed", "small chip"])
+def test_a_missing_sale_is_reported_after_its_wristband_was_replaced(event, mac_key):
+    old = event.wristband(mac_key=mac_key)
+    old.sell(event.far, 320)
+    event.wristband(0, mac_key).reissue(event.till, old, 4680)
+
+    assert [(one.code, one.subject, one.amount_minor) for one in event.without_far()[0].problems] == [
+        ("missing_taps", "Far", 320)
+    ]
+    assert not event.money().problems
