@@ -22,7 +22,11 @@ from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.storage.stored_state import StoredState, open_stored_state
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.views.night.completeness import awaited_devices, measure_nights
+from mesh.views.night.drawers import drawer_shifts
 from mesh.views.night.nights import find_nights
+from mesh.views.night.registers import read_registers
+from mesh.views.night.scope import NightIndex
+from mesh.views.wristbands.payouts import PayoutState
 from reader.orders.intent import decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.register.state import read_register_state
@@ -36,6 +40,7 @@ _SYNC: Final = (
     "Keep this board running on a network with a gateway and the ledger, or send a courier there and back, until the "
     "acknowledgements arrive"
 )
+_REVOKED: Final = "it cannot sync: give the office this amount for the closing sheet, then add --force"
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +71,7 @@ def examine(directory: Path, *, with_ledger: bool) -> Findings:
             _examine_own_nights(state, certificate, findings)
         findings.obstacles += _check_other_packages(directory, root)
         if Role.SETTLEMENT in certificate.roles:
-            findings.obstacles += _awaited_bars(directory)
+            findings.obstacles += _unfinished_at_ledger(directory)
             findings.obstacles += [] if with_ledger else [_ledger_obstacle(directory)]
     except (TapmeshError, OSError) as error:
         remedy = f"Run 'sudo -u tapmesh tapmesh doctor --dir {directory}', and see recovery.md in the manual"
@@ -95,9 +100,9 @@ def _examine_logs(state: StoredState, certificate: DeviceCertificate, findings: 
         return f"{format_count(count, 'unsettled transaction')}{amount}"
 
     if own.has_money:
-        remedy = _SYNC
+        remedy = f"{_SYNC}. If they do not, see the office's Overview page. If the office has revoked it, {_REVOKED}"
         if certificate.serial in revoked:
-            remedy = "This device was revoked, so it cannot sync. Take it to the office, which decides on these sales"
+            remedy = f"This device was revoked, so {_REVOKED}"
         findings.obstacles.append(Obstacle(f"It has {describe(own)}", remedy))
     if others.has_money and certificate.roles & _CARRIERS:
         findings.obstacles.append(Obstacle(f"It carries {describe(others)} of other devices", _SYNC))
@@ -110,7 +115,9 @@ def _examine_own_nights(state: StoredState, certificate: DeviceCertificate, find
     if not certificate.roles & SELLING or certificate.serial in state.views.trust.revocations:
         return
     state.fold_money(certificate.serial)
-    for night in find_nights(state.views):
+    nights = find_nights(state.views)
+    findings.notes += _uncounted_drawer(state, certificate, NightIndex(nights))
+    for night in nights:
         part = night.part_of(certificate.serial)
         if part is None or part.write_off is not None or night.is_corrections:
             continue
@@ -125,10 +132,23 @@ def _examine_own_nights(state: StoredState, certificate: DeviceCertificate, find
             )
 
 
-def _awaited_bars(directory: Path) -> Iterator[Obstacle]:
+def _uncounted_drawer(state: StoredState, certificate: DeviceCertificate, index: NightIndex) -> Iterator[str]:
+    """A till can take cash without a float, and need never count it, so this is not an obstacle."""
+    logs = read_registers(state, {}, index, certificate.serial).get(certificate.serial)
+    if logs and any(shift.drawer.z is None for shift in drawer_shifts(state, logs, index)):
+        yield "Its cash has not been counted. Count it, and compare it with the office's list of cash drawers."
+
+
+def _unfinished_at_ledger(directory: Path) -> Iterator[Obstacle]:
     """Until a bar has closed its night, the ledger cannot know that it has all of that bar's sales."""
     with open_holdings(directory) as holdings:
         awaited = awaited_devices(measure_nights(holdings, find_nights(holdings.views)))
+        pending = sum(payout.state is PayoutState.PENDING for payout in holdings.views.cards.payouts.all())
+    if pending:
+        yield Obstacle(
+            f"Its ledger has {format_count(pending, 'signed payout')} that the office has not exported",
+            "Export or cancel that run at the office while this ledger is running",
+        )
     if names := sorted(one.part.device.name for one in awaited):
         more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
         yield Obstacle(

@@ -45,17 +45,18 @@ class MoneyLog:
 
 
 def read_registers(
-    holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]], index: NightIndex
+    holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]], index: NightIndex, serial: int | None = None
 ) -> dict[int, list[MoneyLog]]:
     """Return the money logs of each register that has any, oldest first. The keys are serials, ordered by name.
 
-    `unposted` has the taps to leave out (:class:`~mesh.views.night.wristbands.WristbandFindings`).
+    `unposted` has the taps to leave out (:class:`~mesh.views.night.wristbands.WristbandFindings`). `serial` selects
+    one register.
     """
     reader = _LogReader(holdings, unposted, index)
     return {
         device.serial: [reader.read(log.log_id) for log in money_logs_by_id(log_ids, holdings.geneses)]
         for device in holdings.views.devices.all()
-        if (log_ids := holdings.views.closes.money_logs(device.serial))
+        if serial in {None, device.serial} and (log_ids := holdings.views.closes.money_logs(device.serial))
     }
 
 

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.bank_payout import BankPayout, PayoutMethod
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from reader.orders.intent import Intent, OpenIntent
@@ -56,6 +57,7 @@ def assert_refused(board, message):
 def test_unsettled_sale_prevents_it_without_interrupting_the_reader(board, night):
     install_bar(board, night)
     assert_refused(board, "It has 1 unsettled transaction (EUR 15.00)")
+    assert_refused(board, "If the office has revoked it, it cannot sync")
     assert not board.starts
 
 
@@ -171,6 +173,22 @@ def test_ledger_is_retired_only_on_request(board, night):
     assert_refused(board, "--with-ledger")
     board.tapmesh("retire", "--with-ledger")
     assert [*board.path("/var/lib/tapmesh/retired").glob("*/settlement.db")]
+
+
+def test_ledger_waits_for_the_export_of_signed_payouts(board, night):
+    night.close(night.till, night.bar)
+    payout = BankPayout(bytes(16), bytes(16), night.band.card, 3500, PayoutMethod.TRANSFER, bytes(32))
+    night.open(night.office.device, Lane.CONTROL).append(Kind.BANK_PAYOUT, payout.encode())
+    shutil.move(night.upload(), board.device)
+    assert "1 signed payout that the office has not exported" in board.tapmesh("retire", "--with-ledger", code=2)
+
+
+@pytest.mark.parametrize(("register", "has_cash"), [("till", True), ("bar", False)])
+def test_uncounted_cash_is_mentioned(board, night, register, has_cash):
+    night.close(night.till, night.bar)
+    night.acknowledge()
+    shutil.move(night.replica(getattr(night, register).device), board.device)
+    assert ("Its cash has not been counted" in board.tapmesh("retire")) == has_cash
 
 
 def test_stopped_gateway_cannot_vouch_for_its_backend(board, night):
