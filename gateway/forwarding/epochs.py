@@ -125,7 +125,7 @@ class EpochTracker:
         names = " and ".join(repr(service.name) for service in self._lagging_services())
         return names and (
             f"sales do not count as settled, and offline limits do not renew, until the settlement service {names} "
-            f"acknowledges them too. If it was replaced, retire it with 'tapmesh venue revoke'"
+            f"acknowledges them too. If it was replaced, revoke the old one with 'tapmesh venue revoke'"
         )
 
     def _lagging_services(self) -> list[DeviceCertificate]:

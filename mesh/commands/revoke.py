@@ -26,7 +26,7 @@ from mesh.commands.revoke_text import preview_lines, timeline_lines
 from mesh.commands.unpublished import report_unpublished
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
-from mesh.core.kinds import SELLING
+from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.shell.devices.key_distribution import KeyRotation
@@ -184,7 +184,11 @@ def retire_command(name: str, venue: Path) -> None:
             f"{command('night', 'write-off', fingerprint)}"
         )
     echo(f"To enrol a replacement, keep {certificate.name!r} on your device list and repeat 'venue enrol --from'.")
-    echo(f"If the old device reappears, run: {command('venue', 'revoke', fingerprint)}")
+    revoke = command("venue", "revoke", fingerprint)
+    if Role.SETTLEMENT in certificate.roles:
+        echo(f"Bars wait for its ledger, so new sales do not count as settled until you run: {revoke}")
+    else:
+        echo(f"If the old device reappears, run: {revoke}")
 
 
 @click.command("rotate-bundle-key")

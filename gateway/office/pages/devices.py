@@ -179,8 +179,10 @@ def remove_page(visit: Visit) -> Page:
 def retire(form: Submission) -> Done:
     authority = open_authority(form.venue / AUTHORITY_DIRECTORY)
     device = removal.resolve_device(authority, form.venue, form.text("device"), None)
-    sells = bool(device.roles & SELLING)
-    form.confirm("retire_preview.html", button=f"Retire {device.name}", device=device, sells=sells)
+    sells, keeps_ledger = bool(device.roles & SELLING), Role.SETTLEMENT in device.roles
+    form.confirm(
+        "retire_preview.html", button=f"Retire {device.name}", device=device, sells=sells, keeps_ledger=keeps_ledger
+    )
     removal.retire(form.venue, device.fingerprint)
     trio.run(removal.sign_retirements, form.venue)
     links = {"Write it off": "/closing"} if sells else {}

@@ -56,6 +56,8 @@ def _command_button(words: list[str]) -> Content:
             return _button("Open the case", f"/cases/show?{urlencode({'case': wristband})}")
         case ["cases", "list", *_]:
             return _button("Open the cases", "/cases")
+        case ["venue", "revoke", device]:
+            return _button("Revoke it", f"/devices/remove?{urlencode({'device': device})}")
         case ["venue", "publish"]:
             return _button("Sync with all devices", "/lists#bars")
         case ["venue", "edit", "--reissue-code"]:

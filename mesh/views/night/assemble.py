@@ -8,7 +8,7 @@ from typing import Any, Final
 from mesh.core.currency import Currency
 from mesh.entries.night_mark import SignOffType
 from mesh.views.night.backlogs import backlogs_section
-from mesh.views.night.bars import BarDescription, unsettled_problems
+from mesh.views.night.bars import BarDescription, retired_ledger_problems, unsettled_problems
 from mesh.views.night.card_refunds import card_refund_problems
 from mesh.views.night.cases import cases_section
 from mesh.views.night.completeness import measure_nights
@@ -93,6 +93,7 @@ class NightReporter:
             *fault_problems(holdings, presence, self._live, self._local, wording),
             *filter(None, (bar.problem() for bar in described)),
             *unsettled_problems(bars),
+            *retired_ledger_problems(holdings.views, self._remedies),
             *(problem for problem in money.problems if not (is_routine_gap and problem.code == "missing_taps")),
             *card_refund_problems(holdings.views, wording),
             *reissue_override_problems(holdings, nights, number, wording),

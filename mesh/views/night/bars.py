@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.views.device_views import DeviceViews
 from mesh.views.night.division import OPEN_STATES, DeviceProgress
 from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import DeviceMoney, DeviceState, Presence, Problem, SellingDevice, Severity
@@ -170,6 +171,18 @@ def unsettled_problems(bars: Iterable[SellingDevice]) -> Iterator[Problem]:
         text = f"{subject}: {_entries(sum(bar.unsettled_entries for bar in waiting))} not been settled yet."
         amount = sum(bar.money.unsettled_minor for bar in waiting)
         yield Problem("unsettled", Severity.BLOCKING, subject, text, SETTLE, amount or None)
+
+
+def retired_ledger_problems(views: DeviceViews, remedies: Remedies) -> Iterator[Problem]:
+    """Only a revocation stops the bars from waiting for a ledger's acknowledgements."""
+    for service in views.receipts.services():
+        if views.closes.is_retired(service.serial):
+            text = (
+                f"The ledger {remedies.label(service)} is retired, but bars still wait for it. Until it is revoked, "
+                "new sales do not count as settled, and offline limits do not renew."
+            )
+            remedy = f"Once it has stopped for good, {remedies.revoke(service)}"
+            yield Problem("retired_ledger", Severity.WARNING, service.name, text, remedy)
 
 
 def _entries(number: int) -> str:

@@ -37,6 +37,9 @@ class Remedies:
     def end_event(self, night: int) -> str:
         return _at_office("night", "end-event", *_night_option(night))
 
+    def revoke(self, device: DeviceCertificate) -> str:
+        return _at_office("venue", "revoke", device.fingerprint)
+
     def publish(self) -> str:
         return _at_office("venue", "publish")
 

@@ -267,6 +267,10 @@ class AcknowledgementsView:
         epoch_key = self._live_key(ack.certificate, ack.store_epoch)
         return epoch_key is not None and self._heads.individual(epoch_key, ack.log_id)[1] == body
 
+    def services(self) -> list[DeviceCertificate]:
+        """Return the services that must acknowledge an entry before it is settled."""
+        return [service.certificate for service in self._trusted()]
+
     def awaited_services(self, log_id: bytes, seq: int) -> list[DeviceCertificate]:
         """Return the services whose acknowledgement of this entry is missing."""
         self.verify(log_id)

@@ -155,11 +155,21 @@ def test_devices_are_retired_and_revoked_after_a_preview(browser, venue):
     assert re.search(r"Bar A reader .* REVOKED .* Bar B reader .* retired", tapmesh(venue, "venue", "show"))
 
 
+def test_retiring_a_ledger_warns_that_it_must_be_revoked(browser, venue):
+    enrol(venue, "Ledger", "settlement")
+    (link,) = (link for link in browser.wait_for("/devices", "Ledger").links if link.startswith("/devices/remove"))
+    assert "Revoke it instead." in browser.submit(browser.get(link), "/devices/retire").text
+    assert "do not count as settled until you run: tapmesh venue revoke" in " ".join(
+        tapmesh(venue, "venue", "retire", "Ledger").split()
+    )
+
+
 @pytest.mark.parametrize(
     ("remedy", "address"),
     [
         (Remedies(()).show_case("3f9a-77c2"), "/cases/show?case=3f9a-77c2"),
         (Remedies((), observer="manager", directory="/a b").show(2), "/closing?night=2"),
+        ("run at the office: tapmesh venue revoke 3f9a-77c2", "/devices/remove?device=3f9a-77c2"),
         (Remedies(()).end_event(2), "/closing?night=2"),
         ("run at the office: tapmesh night write-off 'A&B' C --night 1", "/closing?night=1&amp;device=A%26B"),
     ],

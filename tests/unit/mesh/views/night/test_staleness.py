@@ -6,7 +6,7 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.heartbeat import Heartbeat, UplinkState
 from mesh.entries.night_mark import SignOffType
-from mesh.shell.service.night import open_holdings
+from mesh.shell.service.night import open_holdings, read_night
 from mesh.views.config.automerge_document import ConfigEdit, make_change
 from mesh.views.night.assemble import night_report
 from mesh.views.night.report import Severity
@@ -128,3 +128,21 @@ def test_retired_gateway_is_not_reported_as_silent():
     for kind, body in sign_off_entries(draft_sign_off(site.views, GATE.certificate, SignOffType.RETIRED, None)):
         site.write(office, 600, kind, body, Lane.CONTROL)
     assert codes(site, 600, status(A, B)) == set()
+
+
+def test_retired_ledger_is_reported_until_it_is_revoked(tmp_path):
+    night = ClosingNight(tmp_path)
+    night.acknowledge()
+
+    def remedies():
+        return [problem.remedy for problem in read_night(night.replica()).problems if problem.code == "retired_ledger"]
+
+    assert not remedies()
+    with open_holdings(night.replica()) as holdings:
+        retirement = draft_sign_off(holdings.views, night.service.certificate, SignOffType.RETIRED, None)
+    for kind, body in sign_off_entries(retirement):
+        night.office.append(kind, body)
+    (remedy,) = remedies()
+    assert remedy.endswith(f"tapmesh venue revoke '{night.service.certificate.fingerprint}'")
+    night.office.append(Kind.REVOCATION, night.venue.revocation(night.service))
+    assert not remedies()
