@@ -57,6 +57,8 @@ def test_node_reports_peers_unreplicated_entries_and_double_spends(tmp_path, lin
         assert alone.value("tapmesh_peers") == alone.value("tapmesh_double_spends") == 0
         with bar_b.node("--no-mdns", peer_option(a)):
             until_metric(a, "tapmesh_double_spends", 1)
+            until_metric(a, "tapmesh_peers", 1)
+            until_metric(a, "tapmesh_replication_lag_entries", 0, direction="inbound")
             linked = until_metric(a, "tapmesh_unreplicated_entries", 0)
         assert linked.value("tapmesh_peers") == 1 and linked.value("tapmesh_unreplicated_age_seconds") == 0
         assert linked.value("tapmesh_replication_lag_entries", direction="inbound") == 0
@@ -136,6 +138,7 @@ def test_dead_letters_are_counted_apart_from_the_backlog_and_labels_have_no_toke
         origin = f"json+http://{HOST}:{backend.server_port}"
         with start_gateway(bar, f"{origin}/hooks/s3cret?key=s3cret") as gateway:
             until_metric(gateway, "tapmesh_dead_letters", 1, upstream=origin, kind="backend")
+            until_metric(gateway, "tapmesh_warnings", 1, code="dead_letters")
             scrape = until_metric(gateway, "tapmesh_backlog_entries", 0)
         backend.shutdown()
     assert scrape.value("tapmesh_warnings", code="dead_letters") == 1 and "s3cret" not in scrape.text

@@ -40,6 +40,7 @@ def test_service_reports_its_ledger_and_its_gateways(bar, ledger, lint_metrics):
         with start_gateway(bar.directory, port_of(service), NO_HEARTBEATS):
             assert [line["event"] for line in service.seen] == ["metrics", "ready"]
             assert fetch(service, "/readyz") == (200, "ready\n")
+            until_metric(service, "tapmesh_settlement_connected_devices", 1)
             connected = until_metric(service, "tapmesh_double_spends", 1)
         assert connected.value("tapmesh_settlement_connected_devices") == 1
         until_metric(service, "tapmesh_settlement_connected_devices", 0)

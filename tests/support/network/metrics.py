@@ -39,7 +39,10 @@ class Scrape:
 
 
 def until_metric(program: Program, name: str, accept, **labels: str) -> Scrape:
-    """Scrape until a metric equals `accept`, or satisfies it if it is a function. Return that scrape."""
+    """Scrape until a metric equals `accept`, or satisfies it if it is a function. Return that scrape.
+
+    A scrape is not a snapshot: the samples of other collectors may be older, so wait for those separately.
+    """
     scrapes = []
 
     def is_accepted() -> bool:
