@@ -79,7 +79,7 @@ SELECT log, operation, sum(amount_minor) FROM tap JOIN sums USING (card)
 WHERE operation IN ({operations}) AND seen IS NOT NULL GROUP BY log, operation
 """
 _UNEXPLAINED: Final = """
-SELECT DISTINCT card FROM tap AS later WHERE consumed != ? AND NOT EXISTS (
+SELECT DISTINCT card FROM tap AS later WHERE consumed != ? AND operation != ? AND NOT EXISTS (
     SELECT 1 FROM tap AS earlier WHERE earlier.card = later.card AND earlier.written = later.consumed
 ) ORDER BY card LIMIT ?
 """
@@ -235,8 +235,11 @@ class SqliteRows(rows.NoPrefetch):
         query = "SELECT DISTINCT card FROM conflict ORDER BY card LIMIT ?"
         return [wristband for (wristband,) in database.select(self._db, query, (limit,))]
 
-    def unexplained_cards(self, but_for_record: bytes, limit: int) -> list[bytes]:
-        return [wristband for (wristband,) in database.select(self._db, _UNEXPLAINED, (but_for_record, limit))]
+    def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
+        return [
+            wristband
+            for (wristband,) in database.select(self._db, _UNEXPLAINED, (but_for_record, but_for_operation, limit))
+        ]
 
 
 class SqliteLedger(VenueLedger):

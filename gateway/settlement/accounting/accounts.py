@@ -23,7 +23,7 @@ from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS, LedgerRows, WristbandSums
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import BLANK, Transaction
+from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount
 
@@ -151,7 +151,7 @@ class WristbandAccounts:
 
     def disputed(self) -> list[bytes]:
         """Return the sorted ids of the wristbands that may have a case. This scans all taps for gaps."""
-        with_gaps = self._rows.unexplained_cards(BLANK, ENTRY_SEQ_MAX)
+        with_gaps = self._rows.unexplained_cards(BLANK, MOVED_AWAY, ENTRY_SEQ_MAX)
         return sorted({*self._rows.irregular_cards(), *self._ingest.claims, *with_gaps})
 
     def claims(self) -> list[tuple[bytes, list[ReimbursementClaim]]]:

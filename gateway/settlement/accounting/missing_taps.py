@@ -9,6 +9,7 @@ posted.
 from __future__ import annotations
 
 from collections import defaultdict
+from typing import Final
 
 from gateway.settlement.accounting.ledger import AbortIndex
 from gateway.settlement.accounting.logs import LedgerLogs
@@ -19,12 +20,15 @@ from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer
 from mesh.views.wristbands.gaps import Gap, gap_ending_at, known_record
 from mesh.views.wristbands.missing_writes import missing_records, record_consumed
 
+_NO_OPERATION: Final = -1
+"""The operation of no transaction, so that none is ignored."""
+
 
 def find_missing_taps(rows: LedgerRows, logs: LedgerLogs, aborts: AbortIndex, limit: int) -> list[MissingTaps]:
     """Summarise the gaps of up to `limit` wristbands by writing device. An unknown device has an empty name."""
     names = {log.context.author.log_key: log.certificate.name for log in logs.by_id.values()}
     gaps: defaultdict[str, list[Gap]] = defaultdict(list)
-    for wristband in rows.prefetch_taps(rows.unexplained_cards(BLANK, limit)):
+    for wristband in rows.prefetch_taps(rows.unexplained_cards(BLANK, _NO_OPERATION, limit)):
         for record, gap in _find_gaps(rows, logs, wristband):
             writers = [log_key for log_key in names if is_writer(record, key_id(log_key))]
             hashed = known_record(decode_record(record)).hash

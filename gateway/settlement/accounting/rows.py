@@ -331,6 +331,6 @@ class LedgerRows(Protocol):
 
     def cards_in_conflict(self, limit: int) -> list[bytes]: ...
 
-    def unexplained_cards(self, but_for_record: bytes, limit: int) -> list[bytes]:
-        """Return wristbands, sorted, with a consumed record that no tap wrote, ignoring one record."""
+    def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
+        """Return wristbands, sorted, with a consumed record that no tap wrote, ignoring one record and operation."""
         ...

@@ -72,7 +72,7 @@ WHERE operation = ANY(%s) GROUP BY log, operation
 """
 UNEXPLAINED: Final = """
 SELECT DISTINCT card FROM (
-    SELECT card, consumed FROM {schema}.tap WHERE consumed != %s
+    SELECT card, consumed FROM {schema}.tap WHERE consumed != %s AND operation != %s
     EXCEPT SELECT card, written FROM {schema}.tap
 ) AS unexplained ORDER BY card LIMIT %s
 """

@@ -246,8 +246,8 @@ class PostgresRows:
     def cards_in_conflict(self, limit: int) -> list[bytes]:
         return self._column("SELECT DISTINCT card FROM {schema}.conflict ORDER BY card LIMIT %s", limit)
 
-    def unexplained_cards(self, but_for_record: bytes, limit: int) -> list[bytes]:
-        return self._column(queries.UNEXPLAINED, but_for_record, limit)
+    def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
+        return self._column(queries.UNEXPLAINED, but_for_record, int(but_for_operation), limit)
 
 
 def _pages(keys: Iterable[_Key]) -> Iterator[list[_Key]]:

@@ -154,11 +154,13 @@ class MemoryRows(rows.NoPrefetch):
     def cards_in_conflict(self, limit: int) -> list[bytes]:
         return sorted(card for card, (_, _, is_in_conflict) in self._postings.items() if is_in_conflict)[:limit]
 
-    def unexplained_cards(self, but_for_record: bytes, limit: int) -> list[bytes]:
+    def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
         written = {(card, fact.written) for card, fact in self._taps}
         found = {
             card
             for card, fact in self._taps
-            if fact.consumed != but_for_record and (card, fact.consumed) not in written
+            if fact.consumed != but_for_record
+            and fact.operation != but_for_operation
+            and (card, fact.consumed) not in written
         }
         return sorted(found)[:limit]
