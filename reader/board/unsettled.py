@@ -140,7 +140,7 @@ def _uncounted_drawer(state: StoredState, certificate: DeviceCertificate, index:
 
 
 def _unfinished_at_ledger(directory: Path) -> Iterator[Obstacle]:
-    """Until a bar has closed its night, the ledger cannot know that it has all of that bar's sales."""
+    """An export needs the ledger. And until a bar has closed its night, the ledger may lack some of its sales."""
     with open_holdings(directory) as holdings:
         awaited = awaited_devices(measure_nights(holdings, find_nights(holdings.views)))
         pending = sum(payout.state is PayoutState.PENDING for payout in holdings.views.cards.payouts.all())

@@ -83,7 +83,7 @@ def find_missing_on_wristbands(
 ) -> defaultdict[int | None, MissingMoney]:
     """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
-    unfinished = {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(holdings.views)}
+    unfinished = _unfinished_amounts(holdings.views)
     writers = _Writers(holdings)
     for card in sorted(cards)[:WRISTBANDS_MAX]:
         for writer, witness, is_single, debits_minor, credits_minor in _missing_writes(holdings, reader, writers, card):
@@ -103,7 +103,7 @@ def find_missing_on_wristbands(
 def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: list[bytes]) -> Counter[str]:
     """Return the amounts that only the reissues of these wristbands show, by the name of the last writer."""
     amounts, writers = Counter[str](), _Writers(holdings)
-    unfinished = {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(holdings.views)}
+    unfinished = _unfinished_amounts(holdings.views)
     for card in cards:
         taps = holdings.views.cards.taps(card)
         transactions = tuple(txn for txn, _ in taps)
@@ -127,6 +127,11 @@ def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightInde
         for serial, found in missing.items()
         if serial is not None and found.has_any
     }
+
+
+def _unfinished_amounts(views: DeviceViews) -> set[tuple[int, bytes, int]]:
+    """Return the device serial, wristband and amount of each unfinished tap."""
+    return {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(views)}
 
 
 def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:
