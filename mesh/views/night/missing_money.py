@@ -110,11 +110,14 @@ def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: l
         missing = missing_records(transactions, reader.record_consumed)
         records = {consumed: reader.record_consumed(txn) for consumed, txn in missing.items()}
         known = {*map(_known, records.values()), *(_known(data) for txn, data in taps if txn.operation != MOVED_AWAY)}
-        for consumed in records.keys() - {txn.consumed for txn in unexplained_reads(transactions)}:
-            writer = writers.named_in(records[consumed])
-            if writer is None or writer.log_key in holdings.views.cards.given_up_by(consumed):
+        # The gap that ends at a record which a tap read may include any earlier write.
+        read = (records[txn.consumed] for txn in unexplained_reads(transactions) if txn.consumed in records)
+        read_seq = max((_known(data).seq for data in read), default=0)
+        for consumed, data in records.items():
+            record, writer = _known(data), writers.named_in(data)
+            if record.seq <= read_seq or writer is None or writer.log_key in holdings.views.cards.given_up_by(consumed):
                 continue
-            is_single, debits_minor, credits_minor = _amounts(_known(records[consumed]), known)
+            is_single, debits_minor, credits_minor = _amounts(record, known)
             if not is_single or (writer.serial, card, debits_minor + credits_minor) not in unfinished:
                 amounts[writer.name] += debits_minor + credits_minor
     return amounts

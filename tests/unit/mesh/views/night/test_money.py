@@ -12,6 +12,7 @@ from mesh.entries.night import CloseBody
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Tender
 from mesh.entries.till import TillAction
+from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.views.night.drawers import LISTED_MAX
 from mesh.views.night.losses import ITEMS_PER_REASON_MAX
@@ -19,6 +20,7 @@ from mesh.views.night.report import Case, MoneyPlaces
 from mesh.views.register.voucher_number import make_voucher_number
 from mesh.views.sales.running_totals import RUN_ENTRIES
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.reissues import record_after_reissue
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.night.logs import HeldLogs, acknowledgements
 from tests.support.night.reports import troubled_night
@@ -298,3 +300,27 @@ def test_a_missing_sale_is_reported_after_its_wristband_was_replaced(event, mac_
         ("missing_taps", "Far", 320)
     ]
     assert not event.money().problems
+
+
+def missing_amounts(money):
+    return [problem.amount_minor for problem in money.problems if problem.code == "missing_taps"]
+
+
+def test_a_missing_top_up_is_reported_once_after_two_reissues(event):
+    far_till, old = LogWriter(event.venue.device("Far till", Role.TILL)), event.wristband()
+    old.top_up(far_till, 700)
+    event.wristband(0).reissue(event.till, old, 5000)
+    event.wristband(0).tap(event.till, Operation.REISSUE, 700, about=record_after_reissue(old.sealed[:RECORD_BYTES]))
+
+    assert missing_amounts(event.money(far_till.fork(1))) == [700]
+    assert missing_amounts(event.money(far_till)) == []
+
+
+def test_a_missing_sale_that_a_reissue_and_a_later_tap_both_show_counts_once(event):
+    old = event.wristband()
+    old.sell(event.far, 320)
+    event.wristband(0).reissue(event.till, old, 4680)
+    old.sell(event.far, 100)
+    old.sell(event.bar, 50)
+
+    assert missing_amounts(event.without_far()[0]) == [420]
