@@ -19,7 +19,8 @@ from mesh.shell.join.client import WrongOffice
 from mesh.shell.join.stream import ConnectionLost, JoinStream, device_context
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.join_codes import open_office
-from tests.support.devices.joining import LOOPBACK, PATIENCE_S, impostor, make_event, open_for_joining, wire_to
+from tests.support.deadline import DEADLINE_S
+from tests.support.devices.joining import LOOPBACK, impostor, make_event, open_for_joining, wire_to
 
 
 async def _submit_secret(at: Endpoint, secret: bytes, source: str = LOOPBACK) -> str:
@@ -28,8 +29,8 @@ async def _submit_secret(at: Endpoint, secret: bytes, source: str = LOOPBACK) ->
     joining = JoinStream(trio.SSLStream(stream, device_context()))
     try:
         await joining.open()
-        await joining.send(encode_secret(secret), timeout_s=PATIENCE_S)
-        return (await joining.receive(bytes_max=4096, timeout_s=PATIENCE_S)).decode("utf-8", "replace")
+        await joining.send(encode_secret(secret), timeout_s=DEADLINE_S)
+        return (await joining.receive(bytes_max=4096, timeout_s=DEADLINE_S)).decode("utf-8", "replace")
     except ConnectionLost:
         return ""
     finally:
@@ -113,7 +114,7 @@ async def test_wrong_secret_is_refused_and_its_sender_shut_out_while_others_join
         async def guess(number: int) -> None:
             answers.append(await _submit_secret(office.at, number.to_bytes(7, "big"), "127.0.0.66"))
 
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             while len([a for a in answers if a]) < JOIN_WRONG_CODES_PER_ADDRESS_MAX:
                 async with trio.open_nursery() as nursery:
                     for number in range(4):

@@ -27,6 +27,7 @@ from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.views.config.automerge_document import ConfigFields
 from mesh.views.wristbands.number import wristband_number
 from mesh.web.http import Request
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.settlement.stores import SqliteLedgers
 
@@ -210,9 +211,9 @@ def serving(server):
 
     thread = threading.Thread(target=trio.run, args=(serve,), daemon=True)
     thread.start()
-    assert started.wait(60)
+    assert started.wait(DEADLINE_S)
     try:
         yield f"http://127.0.0.1:{running['port']}/"
     finally:
         running["token"].run_sync_soon(running["scope"].cancel)
-        thread.join(60)
+        thread.join(DEADLINE_S)

@@ -11,10 +11,10 @@ from mesh.core.entry import decode_entry, entry_id, sign_entry
 from mesh.node.member import host_of
 from mesh.replication.events import BatchImported
 from mesh.shell.identity.keys import LOG_KEY_FILE, load_private_key
+from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 
 HOST = "127.0.0.1"
-PATIENCE_S = 120
 _PAYMENT_FORMATS = """
     acknowledgement acknowledgement_batch approval bundle_key cash_rounding csv_export currencies currency fiscal_mark
     offline_limits online_check settlement_signature siret succession
@@ -56,7 +56,7 @@ def run_script(directory, *arguments, env=None):
     command = [sys.executable, *map(str, arguments)]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with subprocess.Popen(command, cwd=directory, env=env, text=True, **pipes) as process:
-        watchdog = threading.Timer(2 * PATIENCE_S, process.kill)
+        watchdog = threading.Timer(2 * DEADLINE_S, process.kill)
         watchdog.start()
         try:
             yield Script(process)

@@ -12,8 +12,7 @@ from gateway.office.cli import serve_office
 from gateway.office.office import Office
 from mesh.shell.join.server import JoinServerOptions
 from mesh.shell.net.network import Endpoint, NetworkSettings
-
-WAIT_S_MAX = 120
+from tests.support.deadline import DEADLINE_S
 
 
 class Document(HTMLParser):
@@ -51,7 +50,7 @@ class OfficeBrowser:
     def __init__(self, address, office=None):
         self.origin, _, self.token = address.partition("/#")
         self.office = office
-        self.http = httpx2.Client(base_url=self.origin, follow_redirects=True, timeout=WAIT_S_MAX, trust_env=False)
+        self.http = httpx2.Client(base_url=self.origin, follow_redirects=True, timeout=DEADLINE_S, trust_env=False)
         self.post("/sign-in", {"token": self.token})
 
     def close(self):
@@ -75,7 +74,7 @@ class OfficeBrowser:
 
     def wait_for(self, path, text):
         """Reload a page until it shows `text`."""
-        deadline = time.monotonic() + WAIT_S_MAX
+        deadline = time.monotonic() + DEADLINE_S
         while text not in (document := self.get(path)).text:
             assert time.monotonic() < deadline, document.text
             time.sleep(0.2)
@@ -83,7 +82,7 @@ class OfficeBrowser:
 
     def _finished(self, response):
         """Reload a progress page until the work is done. The server holds each request for a moment."""
-        deadline = time.monotonic() + WAIT_S_MAX
+        deadline = time.monotonic() + DEADLINE_S
         while 'id="working"' in (document := Document(response)).html:
             assert time.monotonic() < deadline, document.text
             response = self.http.get(response.url)
@@ -107,11 +106,11 @@ def running_office(venue, peers=()):
     with closing(Office(venue, network, joining)) as office:
         thread = threading.Thread(target=trio.run, args=(serve, office), daemon=True)
         thread.start()
-        assert started.wait(WAIT_S_MAX)
+        assert started.wait(DEADLINE_S)
         address, token, scope = handles
         try:
             with closing(OfficeBrowser(address, office)) as browser:
                 yield browser
         finally:
             token.run_sync_soon(scope.cancel)
-            thread.join(WAIT_S_MAX)
+            thread.join(DEADLINE_S)

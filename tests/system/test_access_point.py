@@ -14,9 +14,9 @@ from click.testing import CliRunner
 from mesh.courier.cli import courier
 from mesh.courier.poster import BadAccessPointConfig, render_poster
 from mesh.shell.service.program import ACCESS_POINT
+from tests.support.deadline import DEADLINE_S
 from tests.support.network.lan import INTERFACE, Host, Lan
 from tests.support.paths import TREE
-from tests.support.processes.programs import PATIENCE_S
 
 FILES = TREE / "deploy" / "access-point"
 RESOLVE = """
@@ -38,7 +38,7 @@ def request_lease(phone: Host, script: Path) -> dict[str, str]:
     script.write_text('#!/bin/sh\n[ "$1" = bound ] && printf \'%s|%s|%s\' "$ip" "$router" "$dns"\nexit 0\n')
     script.chmod(0o755)
     asking = [*phone.namespace.inside, "udhcpc", "-i", INTERFACE, "-f", "-q", "-n", "-s", str(script)]
-    done = subprocess.run(asking, capture_output=True, text=True, timeout=PATIENCE_S, check=True)
+    done = subprocess.run(asking, capture_output=True, text=True, timeout=DEADLINE_S, check=True)
     return dict(zip(("ip", "router", "dns"), done.stdout.split("|"), strict=True))
 
 
@@ -60,7 +60,7 @@ def test_phone_gets_an_address_no_router_and_one_name(
         assert given["ip"].startswith("192.168.84.") and not given["router"] and given["dns"] == ACCESS_POINT[0]
         phone.namespace.ip(f"address add {given['ip']}/24 dev {INTERFACE}")
         asking = [*phone.namespace.inside, "python3", "-c", RESOLVE, ACCESS_POINT[0], "carry.internal", "example.com"]
-        done = subprocess.run(asking, capture_output=True, text=True, timeout=PATIENCE_S, check=True)
+        done = subprocess.run(asking, capture_output=True, text=True, timeout=DEADLINE_S, check=True)
         found: dict[str, Any] = json.loads(done.stdout)
         assert found["carry.internal"] == {"code": 0, "address": ACCESS_POINT[0]}
         assert found["example.com"] == {"code": 3, "address": None}, "no such name, and at once"
@@ -70,7 +70,11 @@ def test_phone_gets_an_address_no_router_and_one_name(
 def test_hostapd_understands_each_line(tmp_path: Path, require_program: Callable[[str], str]) -> None:
     """Without a radio hostapd fails, but it must not reject any line of the file."""
     done = subprocess.run(
-        [require_program("hostapd"), str(FILES / "wlan0.conf")], capture_output=True, text=True, timeout=60, check=False
+        [require_program("hostapd"), str(FILES / "wlan0.conf")],
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
     )
     assert "Line " not in done.stdout + done.stderr
     assert "invalid" not in (done.stdout + done.stderr).lower()

@@ -23,11 +23,12 @@ from mesh.shell.net.link import Link
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.probe import Prober, ProbeVerdict
 from mesh.shell.net.tls import client_context
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Venue
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import HOST
 from tests.support.processes.nodes import Enrolled, own_venue, status, until_linked
-from tests.support.processes.programs import PATIENCE_S, Program
+from tests.support.processes.programs import Program
 from tests.support.releases import EARLY_RELEASES, unpack
 from tests.support.replication.hostile_peers import RawLink
 
@@ -46,7 +47,7 @@ def copy(bars, tmp_path):
 @asynccontextmanager
 async def running(directory, *peers, mdns=False, report=lambda text: None):
     settings = NetworkSettings(Endpoint(HOST, 0), tuple(Endpoint(HOST, peer.port) for peer in peers), mdns, (HOST,))
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(DEADLINE_S):
         async with open_device(directory, zone="north") as device, trio.open_nursery() as nursery:
             network = Network(device, settings, report)
             await nursery.start(network.run)
@@ -120,7 +121,7 @@ async def test_duplicate_warning_ends_after_the_copy_is_gone(mock_clock):
 
 @pytest.mark.parametrize("is_first_preferred", [True, False])
 async def test_duplicate_of_two_crossing_dials_ends_with_a_bye(bars, monkeypatch, is_first_preferred):
-    monkeypatch.setattr(link_policy, "CROSSING_S", PATIENCE_S)
+    monkeypatch.setattr(link_policy, "CROSSING_S", DEADLINE_S)
     dialler, listener = sorted(bars, key=lambda bar: bar.device.certificate.serial, reverse=not is_first_preferred)
     notes = []
     async with (

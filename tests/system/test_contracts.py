@@ -30,10 +30,10 @@ from tests.support.backends.example_receiver import shop
 from tests.support.backends.gateway import gateway, secret_of
 from tests.support.backends.sale_events import BEER, sale_body
 from tests.support.backends.sales import register, until_delivered
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Wristband
 from tests.support.network.openapi import check_shop, check_webhook, description
 from tests.support.processes.event import wait_until
-from tests.support.processes.programs import PATIENCE_S
 from tests.support.settlement.online_shop import Event, Shop
 from tests.support.settlement.shop_api import shop as shop_api
 
@@ -141,7 +141,7 @@ async def test_overloaded_shop_responds_as_described(shop_api, nursery, mock_clo
     path, headers = "/v1/orders/slow", {"Content-Length": "2"}
 
     def send_two_requests_without_their_bodies():
-        first, second = (http.client.HTTPConnection(*listeners[0].socket.getsockname(), PATIENCE_S) for _ in range(2))
+        first, second = (http.client.HTTPConnection(*listeners[0].socket.getsockname(), DEADLINE_S) for _ in range(2))
         with closing(first), closing(second):
             first.request(method, path, headers=headers)
             wait_until(lambda: limit.active)

@@ -12,8 +12,8 @@ from click.testing import CliRunner
 from mesh.cli import main
 from mesh.core.csv_export import NameCell, NumberCell, encode_csv
 from tests.property.evening.outcome import tapmesh
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.event import unpack_event
-from tests.support.processes.programs import PATIENCE_S
 
 DECIMAL = re.compile(r"-?[0-9]+\.[0-9]+")
 NAMES = (
@@ -92,7 +92,7 @@ def test_calc_reads_amounts_as_numbers_and_names_as_text(event, tmp_path, requir
     options = (f"--infilter=CSV:{ord(delimiter)},34,76,1,,{language},false,true", "--convert-to", "fods")
     profile = f"-env:UserInstallation={(event / 'calc').as_uri()}"
     command = [require_program("soffice"), "--headless", profile, *options, "--outdir", tmp_path, names, *files]
-    subprocess.run(command, check=True, capture_output=True, timeout=4 * PATIENCE_S)
+    subprocess.run(command, check=True, capture_output=True, timeout=2 * DEADLINE_S)
 
     for name, ((value, shown), (amount, _)) in zip(NAMES, calc_cells(tmp_path / "names.fods"), strict=True):
         assert (shown.removeprefix("'"), amount) == (name, -6.5)

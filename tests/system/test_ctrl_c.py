@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from mesh.commands.running import run_interruptible
-from tests.support.processes.programs import PATIENCE_S
+from tests.support.deadline import DEADLINE_S
 
 
 @pytest.mark.full
@@ -25,7 +25,7 @@ def test_interrupted_demo_prints_only_aborted() -> None:
     assert playing.stdout is not None
     next(line for line in playing.stdout if "The office creates the event" in line)
     os.killpg(playing.pid, signal.SIGINT)
-    assert playing.communicate(timeout=PATIENCE_S)[1].split() == ["Aborted!"]
+    assert playing.communicate(timeout=DEADLINE_S)[1].split() == ["Aborted!"]
 
 
 def test_interrupt_that_python_discards_still_ends_the_command() -> None:
@@ -45,7 +45,7 @@ try:
 except KeyboardInterrupt:
     print("ended")
 """
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=PATIENCE_S, check=True)
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=DEADLINE_S, check=True)
     assert (done.stdout, done.stderr) == ("ended\n", "")
 
 

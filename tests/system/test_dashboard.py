@@ -15,8 +15,9 @@ from mesh.errors import StorageError
 from mesh.shell.net.network import Endpoint
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.dashboard import DESKTOP, HEADLINE, HIDDEN_PROBLEMS, PHONE, open_page, wait_for_headline
+from tests.support.deadline import DEADLINE_S
 from tests.support.night.reports import complete_night, festival_night, serving, troubled_night
-from tests.support.processes.programs import PATIENCE_S, Program, run
+from tests.support.processes.programs import Program, run
 
 COMMAND = "mesh.dashboard.cli:dashboard"
 
@@ -131,7 +132,7 @@ def test_the_command_follows_a_device_that_starts_and_closes(browser, device):
 @pytest.mark.full
 def test_a_log_does_not_get_the_token_and_bad_arguments_are_explained(device, tmp_path):
     with Program(COMMAND, "--dir", device, "--listen", "127.0.0.1:0") as dashboard:
-        line = dashboard._lines.get(timeout=PATIENCE_S)
+        line = dashboard._lines.get(timeout=DEADLINE_S)
         assert TOKEN_FILE in line and (device / TOKEN_FILE).read_text() not in line
         taken = run(COMMAND, device, "--listen", urlsplit(line.split()[1]).netloc)
         assert taken.returncode == 2 and "in use by another program" in taken.stderr

@@ -15,22 +15,22 @@ from typing import Any
 import pytest
 
 from tests.support.browser.chromium import Chromium
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.programs import eventually, parse_event
 
 CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
-DEMO_S_MAX = 240
 
 
 def play(out: Path, *options: str) -> dict[str, Any]:
     command = [sys.executable, "-m", "mesh", "demo", "--json", "--out", str(out), *options]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=DEMO_S_MAX, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
 
 def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(CHECKER), *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=DEMO_S_MAX, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
 
 
 def running_commands(group):
@@ -75,7 +75,7 @@ def test_without_a_courier_the_third_tap_goes_green(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.soak
+@pytest.mark.full
 def test_keyed_clone_is_declined_at_its_first_tap(tmp_path):
     figures = play(tmp_path, "--keyed")
     assert (figures["declined_at_first_tap"], figures["clone_cost_minor"], figures["double_spends"]) == (True, 0, [])
@@ -85,7 +85,7 @@ def test_keyed_clone_is_declined_at_its_first_tap(tmp_path):
 @pytest.mark.full
 def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
     command = [sys.executable, "-m", "mesh", "demo"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=DEMO_S_MAX, check=False)
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
     assert len(lines) <= 35 and max(map(len, lines[:-1])) <= 80
@@ -121,14 +121,14 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
             assert any(words[0] == sys.executable and "office" in words for words in running_commands(demo.pid))
         finally:
             os.killpg(demo.pid, signal.SIGINT)
-        assert (demo.communicate(timeout=DEMO_S_MAX)[1], demo.returncode) == (b"", 0)
+        assert (demo.communicate(timeout=2 * DEADLINE_S)[1], demo.returncode) == (b"", 0)
     assert not [words for words in running_commands(demo.pid) if words[0] == sys.executable]
     # Importing nfcpy runs the C compiler to find a library, and an interrupted compiler may outlive its parent.
     eventually(lambda: not running_commands(demo.pid))
     assert not Path(dashboard["directory"]).exists()
 
 
-@pytest.mark.soak
+@pytest.mark.full
 @pytest.mark.proves("C6")
 def test_phone_carries_in_the_place_of_a_courier(tmp_path: Path, require_program: Callable[[str], str]) -> None:
     require_program("chromium")
@@ -137,7 +137,7 @@ def test_phone_carries_in_the_place_of_a_courier(tmp_path: Path, require_program
     assert figures["declined_after_proof"]
 
 
-@pytest.mark.soak
+@pytest.mark.full
 @pytest.mark.proves("S4.2", "S4.8", "S4.10")
 def test_journal_has_every_sale_once_after_a_day_of_trouble(tmp_path: Path) -> None:
     figures = play(tmp_path, "--seed", "8", "--fiscal")

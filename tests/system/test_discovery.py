@@ -34,9 +34,9 @@ from mesh.shell.net.discovery import (
     service_info,
 )
 from mesh.shell.net.mdns import OwnAddress, addresses_on_same_network
+from tests.support.deadline import DEADLINE_S
 
 LOOPBACK = ["127.0.0.1"]
-DEADLINE_S = 30
 BAR_A = NodeAnnouncement("00000000000000a1", "aaaaaaaaaaaaaaaa", "north", 7001, ("127.0.0.1",))
 BAR_B = NodeAnnouncement("00000000000000a1", "bbbbbbbbbbbbbbbb", "south", 7002, ("127.0.0.1",))
 STRANGER = NodeAnnouncement("00000000000000a2", "cccccccccccccccc", "north", 7003, ("127.0.0.1",))

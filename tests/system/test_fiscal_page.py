@@ -11,11 +11,12 @@ from typing import Final
 
 import pytest
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.fiscal.processes import World
 from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, VENUE
 from tests.support.processes.deployment import create_office
-from tests.support.processes.programs import PATIENCE_S, run, unwrap
+from tests.support.processes.programs import run, unwrap
 
 PAGE: Final = TREE / "docs" / "FISCAL.md"
 _FENCE: Final = re.compile(r"^```sh ?(?P<how>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -44,14 +45,14 @@ def test_documented_commands_succeed(tmp_path: Path) -> None:
             if block["how"] == "stopped":
                 assert running is not None
                 running.send_signal(signal.SIGINT)
-                running.communicate(timeout=PATIENCE_S)
+                running.communicate(timeout=DEADLINE_S)
             done = subprocess.run(
                 ["sh", "-ec", block["text"]],
                 cwd=tmp_path,
                 env=environment,
                 capture_output=True,
                 text=True,
-                timeout=PATIENCE_S,
+                timeout=DEADLINE_S,
                 check=False,
             )
             assert not done.returncode, (block["text"], done.stdout, done.stderr)

@@ -12,8 +12,9 @@ import pytest
 
 from gateway.fiscal_trial.replay import replay_hash
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.deployment import HOST
-from tests.support.processes.programs import PATIENCE_S, Program, run
+from tests.support.processes.programs import Program, run
 
 TRIAL = "gateway.fiscal_trial.__main__:fiscal_trial"
 Answer = tuple[int, dict[str, Any], http.client.HTTPResponse]
@@ -36,7 +37,7 @@ class Trial(Program):
     def begin(self, path: str, content: Any, key: str = "", **more: str) -> http.client.HTTPConnection:
         """Send a request without waiting for the response."""
         self.keys += 1
-        connection = http.client.HTTPConnection(HOST, self.began["port"], timeout=PATIENCE_S)
+        connection = http.client.HTTPConnection(HOST, self.began["port"], timeout=DEADLINE_S)
         headers = {
             "X-Api-Version": "2026-06-01",
             "X-Idempotency-Key": key or f"5a8b1c00-0000-4000-8000-{self.keys:012x}",

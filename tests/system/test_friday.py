@@ -26,6 +26,7 @@ from reader.card import card_id
 from reader.chips.image import load_image, save_image
 from reader.chips.ntag_memory import slots_of
 from reader.chips.timing import LAYOUTS, Chip
+from tests.support.deadline import DEADLINE_S
 from tests.support.network.malformed_requests import odd_requests, send_raw
 from tests.support.network.slow_proxy import slow_line
 from tests.support.processes.commands import SETTLEMENT, VENUE, WRISTBAND
@@ -40,7 +41,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.programs import PATIENCE_S, Line, run_ok
+from tests.support.processes.programs import Line, run_ok
 
 CEILING_MINOR: Final = 15_000
 FORGED_MINOR: Final = 500_000
@@ -88,7 +89,7 @@ def forge_balance(band: Path, stolen: Path, balance: int, seq: int) -> None:
 
 
 def dial(port: int, context: ssl.SSLContext) -> ssl.SSLSocket:
-    return context.wrap_socket(socket.create_connection((HOST, port), PATIENCE_S))
+    return context.wrap_socket(socket.create_connection((HOST, port), DEADLINE_S))
 
 
 class Friday:

@@ -14,12 +14,13 @@ from mesh.payouts.claim import without_corrected
 from mesh.shell.office.guest_page import GuestPageClient, claim_key
 from tests.support.backends.webhook import write_certificate
 from tests.support.browser.chromium import Chromium
+from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
 from tests.support.paths import TREE
 from tests.support.processes.commands import GUEST_PAGE
 from tests.support.processes.daemons import Daemon
 from tests.support.processes.deployment import LISTEN, port_of
-from tests.support.processes.programs import PATIENCE_S, Program, eventually, free_tcp_ports, run_ok
+from tests.support.processes.programs import Program, eventually, free_tcp_ports, run_ok
 
 
 def write_nginx_config(directory, https_port, http_port, page_port):
@@ -58,7 +59,7 @@ def start_nginx(stack, program, directory, page_port):
 
 
 def request(port, method, path, body=None, **headers):
-    connection = HTTPSConnection("127.0.0.1", port, timeout=PATIENCE_S, context=ssl.create_default_context())
+    connection = HTTPSConnection("127.0.0.1", port, timeout=DEADLINE_S, context=ssl.create_default_context())
     with closing(connection):
         connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
         return connection.getresponse().status

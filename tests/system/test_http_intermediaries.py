@@ -21,10 +21,11 @@ from mesh.web.http import Request, Response
 from mesh.web.server import serve_client
 from tests.support.backends.example_receiver import reserved_port
 from tests.support.backends.webhook import venue_config, write_certificate
+from tests.support.deadline import DEADLINE_S
 from tests.support.network.proxy import environment
 from tests.support.processes.daemons import Daemon
 from tests.support.processes.deployment import start_settlement
-from tests.support.processes.programs import PATIENCE_S, eventually
+from tests.support.processes.programs import eventually
 from tests.support.settlement.online_shop import Shop
 from tests.support.settlement.service import batches_of, connected, night, send_all, world
 
@@ -191,7 +192,7 @@ def test_shop_rush_through_nginx_is_answered(world, tmp_path, require_program):
         service.process.send_signal(signal.SIGSTOP)  # All requests then arrive at once.
         clients = []
         for number in range(3 * SHOP_CONNECTIONS_MAX):
-            clients.append(stack.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE_S)))
+            clients.append(stack.enter_context(socket.create_connection(("127.0.0.1", port), DEADLINE_S)))
             head = f"DELETE /v1/orders/web-{number} HTTP/1.1\r\nhost: shop\r\nauthorization: Bearer {shop.secret}"
             clients[-1].sendall(f"{head}\r\n\r\n".encode())
         service.process.send_signal(signal.SIGCONT)

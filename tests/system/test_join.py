@@ -22,7 +22,8 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.office.revoke import retire
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.shell.system.lock import lock_directory
-from tests.support.devices.joining import LOOPBACK, PATIENCE_S, make_event, open_for_joining, wire_to
+from tests.support.deadline import DEADLINE_S
+from tests.support.devices.joining import LOOPBACK, make_event, open_for_joining, wire_to
 from tests.support.processes.commands import JOIN, TAPMESH, VENUE
 from tests.support.processes.deployment import create_office
 from tests.support.processes.programs import Program, run, run_ok, unwrap
@@ -321,7 +322,7 @@ async def test_two_devices_with_one_code_at_one_moment_get_one_certificate(tmp_p
             except JoinRefused:
                 outcomes.append(False)
 
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             async with trio.open_nursery() as nursery:
                 for name in ("one", "two", "three"):
                     nursery.start_soon(attempt, name)

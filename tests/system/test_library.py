@@ -14,7 +14,8 @@ from mesh.node.index import CHECKPOINT_FORMAT
 from mesh.node.member import host_of
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-from tests.support.library import HOST, PATIENCE_S, forge, run_script, save_programs
+from tests.support.deadline import DEADLINE_S
+from tests.support.library import HOST, forge, run_script, save_programs
 from tests.support.processes.programs import eventually, free_tcp_ports
 
 pytestmark = pytest.mark.full
@@ -30,7 +31,7 @@ def has_checkpoint(directory):
 async def fill_up_to_a_checkpoint(directory, port):
     """Write entries that no application sees, which is quicker than scanning as many tickets."""
     drafts = [EntryDraft(Lane.MONEY, APPLICATION_KINDS[0] - 1, b"")] * 100
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(DEADLINE_S):
         async with open_node(directory / "office", host=HOST, peers=[(HOST, port)]) as office:
             for _ in range(SYSTEM_RUNTIME.checkpoint_entries // len(drafts)):
                 await host_of(office).with_pen(lambda writer: writer.append_all(drafts))
@@ -44,7 +45,7 @@ def scans(directory):
 
 async def fork_at(directory, port, ticket, gate):
     """Act as a thief with a gate's key, and sign another ticket in the place of `ticket`."""
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(DEADLINE_S):
         async with open_node(directory / "office", host=HOST, peers=[(HOST, port)]) as office:
             async for event in office.follow():
                 if isinstance(event, Entry) and (event.body, event.author) == (ticket.encode(), gate):
@@ -126,5 +127,5 @@ async def test_members_discover_each_other(tmp_path):
         open_node(tmp_path / "b", host=HOST, discover=True) as b,
     ):
         entry = await a.append(1000, b"found")
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             assert await anext(b.follow()) == entry

@@ -14,9 +14,10 @@ import pytest
 from mesh.core.kinds import Role
 from mesh.shell.system.log_format import LOG_FORMAT_VARIABLE
 from tests.support.backends.example_receiver import Bar
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.commands import NODE
 from tests.support.processes.nodes import Enrolled, own_venue
-from tests.support.processes.programs import PATIENCE_S, Forked, run
+from tests.support.processes.programs import Forked, run
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"
 UNKNOWN_ZONE = "zone 'south' is not in the venue configuration"
@@ -38,7 +39,7 @@ def failing_node(tmp_path):
 
 def run_into(descriptor, arguments):
     with TemporaryFile() as empty:
-        Forked(NODE, arguments, (empty.fileno(), descriptor, descriptor)).wait(PATIENCE_S)
+        Forked(NODE, arguments, (empty.fileno(), descriptor, descriptor)).wait(DEADLINE_S)
 
 
 def run_in_journal(monkeypatch, arguments):

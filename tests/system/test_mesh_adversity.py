@@ -18,6 +18,7 @@ from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.program import RELEASE_YEAR, clock_warning
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter, Wristband
 from tests.support.processes.commands import NODE
 from tests.support.processes.nodes import Enrolled, aborts, own_venue, status, stop, until_note, until_stored
@@ -64,7 +65,7 @@ async def test_devices_whose_clocks_are_wrong_exchange_everything_and_agree_on_t
         band.sell(of_bar, 650)
     assert {decode_entry(entry).time_ms for entry in of_bar.entries[1:]} == {0}
     directories = [_store(log, tmp_path) for log in (of_till, of_bar)]
-    with trio.fail_after(60):
+    with trio.fail_after(DEADLINE_S):
         async with open_device(directories[0], zone="n") as one, open_device(directories[1], zone="n") as other:
             await _until_in_sync(one, other)
             accounts = [device.cards.account(band.card) for device in (one, other)]

@@ -18,10 +18,11 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.join.stream import device_context
 from mesh.shell.net.tls import client_context
 from mesh.shell.service.status_socket import SOCKET_FILE, connect_status
+from tests.support.deadline import DEADLINE_S
 from tests.support.network.malformed_requests import NINE_FIELDS, Connect, odd_requests, send_raw
 from tests.support.processes.commands import READER, VENUE
 from tests.support.processes.deployment import HOST, create_office, enrol, port_of, start_settlement
-from tests.support.processes.programs import PATIENCE_S, Program, free_udp_port
+from tests.support.processes.programs import Program, free_udp_port
 
 REQUESTS_PER_LISTENER = 14
 
@@ -41,11 +42,11 @@ class Listeners:
     programs: list[Program]
 
     def plain(self, port: int) -> Connect:
-        return lambda: socket.create_connection((HOST, port), PATIENCE_S)
+        return lambda: socket.create_connection((HOST, port), DEADLINE_S)
 
     def tls(self, port: int, context: ssl.SSLContext) -> Connect:
         def connect() -> socket.socket:
-            plain = socket.create_connection((HOST, port), PATIENCE_S)
+            plain = socket.create_connection((HOST, port), DEADLINE_S)
             try:
                 return context.wrap_socket(plain)
             except OSError:
@@ -56,7 +57,7 @@ class Listeners:
 
     def status(self) -> socket.socket:
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        connection.settimeout(PATIENCE_S)
+        connection.settimeout(DEADLINE_S)
         connection.connect(str(self.bar / SOCKET_FILE))
         return connection
 
@@ -107,16 +108,16 @@ def test_malformed_requests_stop_no_program(listeners: Listeners) -> None:
 
 def assert_all_serve(listeners: Listeners) -> None:
     other = client_context(load_identity(listeners.books))
-    with closing(http.client.HTTPSConnection(HOST, listeners.settlement, context=other, timeout=PATIENCE_S)) as books:
+    with closing(http.client.HTTPSConnection(HOST, listeners.settlement, context=other, timeout=DEADLINE_S)) as books:
         books.request("GET", "/v1/status")
         assert json.loads(books.getresponse().read())["service"] == "books"
-    with closing(http.client.HTTPConnection(HOST, listeners.shop, timeout=PATIENCE_S)) as shop:
+    with closing(http.client.HTTPConnection(HOST, listeners.shop, timeout=DEADLINE_S)) as shop:
         shop.request("DELETE", "/v1/orders/1")
         assert shop.getresponse().status == 401
-    with closing(http.client.HTTPConnection(HOST, listeners.page, timeout=PATIENCE_S)) as page:
+    with closing(http.client.HTTPConnection(HOST, listeners.page, timeout=DEADLINE_S)) as page:
         page.request("GET", "/")
         assert b"<html" in page.getresponse().read()
-    with connect_status(listeners.bar, PATIENCE_S) as status:
+    with connect_status(listeners.bar, DEADLINE_S) as status:
         assert status.request()["event"] == "status"
     with listeners.tls(listeners.mesh, other)() as link:
         assert link.recv(1), "a bar greets whoever is of its event"
@@ -141,7 +142,7 @@ def test_settlement_responses_conform_to_http(
     context = client_context(load_identity(listeners.gate))
     method, target = request_line.split()
     with closing(
-        http.client.HTTPSConnection(HOST, listeners.settlement, context=context, timeout=PATIENCE_S)
+        http.client.HTTPSConnection(HOST, listeners.settlement, context=context, timeout=DEADLINE_S)
     ) as connection:
         connection.request(method, target)
         answer = connection.getresponse()

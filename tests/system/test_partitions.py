@@ -23,9 +23,9 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report import ledger_report
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.errors import PeerError
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.commands import SETTLEMENT
 from tests.support.processes.deployment import enrol, stop, use_database
-from tests.support.processes.programs import PATIENCE_S
 from tests.support.settlement.cluster import HOST, SWITCH, PatroniCluster, poll
 from tests.support.settlement.online_shop import Event
 from tests.support.settlement.uploader import PRICE_MINOR, Uploader
@@ -107,7 +107,7 @@ class Traffic(ExitStack):
                     task.result()
             return min(self.acknowledged_since, self.active().confirmed_since) > began
 
-        poll(has_written, 4 * PATIENCE_S)
+        poll(has_written, 2 * DEADLINE_S)
         return round(time.monotonic() - began, 1)
 
     def active(self):

@@ -20,6 +20,7 @@ from mesh.core.access_code import access_code
 from mesh.shell.service.night import open_holdings
 from mesh.views.wristbands.number import find_wristband
 from tests.support.bank_files import pain001_schema
+from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import Guest, Html
 from tests.support.night.commands import night
 from tests.support.processes.commands import TAPMESH
@@ -36,7 +37,7 @@ from tests.support.processes.deployment import (
     start_settlement,
     stop,
 )
-from tests.support.processes.programs import PATIENCE_S, Program, eventually, run, run_ok, unwrap
+from tests.support.processes.programs import Program, eventually, run, run_ok, unwrap
 from tests.support.processes.readers import clone
 from tests.support.settlement.auditor import PROGRAM
 
@@ -57,7 +58,7 @@ class PageVisitor(Guest):
         self._port = festival.page_port
 
     def request(self, method, path="/", body=b""):
-        with closing(HTTPConnection(HOST, self._port, timeout=PATIENCE_S)) as connection:
+        with closing(HTTPConnection(HOST, self._port, timeout=DEADLINE_S)) as connection:
             connection.request(method, path, body, self.headers)
             response = connection.getresponse()
             self.page = Html(SimpleNamespace(status=response.status, body=response.read()))

@@ -141,7 +141,7 @@ def open_gate(place: Lan, venue: Path, directory: Path, programs: ExitStack) -> 
     return backend
 
 
-@pytest.mark.soak
+@pytest.mark.full
 @pytest.mark.proves("C6")
 def test_offline_sales_settle_despite_phone_faults(
     bars: list[Bar], phone: Phone, place: Lan, programs: ExitStack, tmp_path: Path

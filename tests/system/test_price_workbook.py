@@ -7,6 +7,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.commands import CATALOGUE, SETTLEMENT
 from tests.support.processes.deployment import (
     Reader,
@@ -18,7 +19,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.programs import PATIENCE_S, eventually, run_ok
+from tests.support.processes.programs import eventually, run_ok
 
 PRICES = """Product,Price,VAT,Bars,Supplier
 Crêpe,4.5,10,bar a / food + drinks,Marie
@@ -33,7 +34,7 @@ def test_a_workbook_is_previewed_published_sold_and_settled(tmp_path, stack, req
     (tmp_path / "prices.csv").write_text(PRICES, encoding="utf-8")
     calc = (require_program("soffice"), f"-env:UserInstallation={(tmp_path / 'profile').as_uri()}", "--headless")
     conversion = ("--infilter=CSV:44,34,76,1,,1033", "--convert-to", "xlsx", "prices.csv")
-    subprocess.run([*calc, *conversion], cwd=tmp_path, check=True, capture_output=True, timeout=PATIENCE_S)
+    subprocess.run([*calc, *conversion], cwd=tmp_path, check=True, capture_output=True, timeout=DEADLINE_S)
     office = create_office(tmp_path / "event")
     publish_list(office, CATALOGUE, "product,price,vat\nBeer,6.00,20\n")
     bar = Reader(enrol(office, "Bar A", "reader"), stack)

@@ -20,8 +20,9 @@ import pytest
 
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
+from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.radio import Memory
-from tests.support.machines.nspawn import PATIENCE_S, machines, unavailable_reason, wait_until
+from tests.support.machines.nspawn import machines, unavailable_reason, wait_until
 from tests.support.machines.quick_start import DEVICES, Organiser, commands
 from tests.support.machines.register import Register
 from tests.support.paths import TREE
@@ -44,7 +45,7 @@ def build_archive(directory, *options):
     """Run the recipe of `make package` for Debian 13 on this architecture, and return the unpacked archive."""
     target = ("--arch", platform.machine(), "--python", "3.13", "--output", directory)
     command = [sys.executable, "-m", "tools.package", *target, *options]
-    subprocess.run(command, cwd=TREE, check=True, timeout=4 * PATIENCE_S)
+    subprocess.run(command, cwd=TREE, check=True, timeout=10 * DEADLINE_S)
     (archive,) = directory.iterdir()
     subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
     archive.unlink()

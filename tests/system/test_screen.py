@@ -24,12 +24,13 @@ from mesh.shell.storage.read_only import inspect_directory
 from reader.display.translation import toml_template
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
+from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
 from tests.support.network.http_clients import Socket
 from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STOCK, WRISTBAND
 from tests.support.processes.deployment import create_office, enrol, publish_list
-from tests.support.processes.programs import PATIENCE_S, Line, Program, free_udp_port, run, unwrap
+from tests.support.processes.programs import Line, Program, free_udp_port, run, unwrap
 
 NETWORK_OPTIONS = ("--no-mdns", "--listen", "127.0.0.1:0")
 SOUND_ALLOWED = "--autoplay-policy=no-user-gesture-required"
@@ -397,7 +398,7 @@ def test_terminal_view_shows_the_same_states_and_restores_the_screen(device: Pat
     until("\a")
     os.write(ours, b"quit\n")
     until("\x1b[?1049l")
-    assert process.wait(timeout=PATIENCE_S) == 0
+    assert process.wait(timeout=DEADLINE_S) == 0
     os.close(ours)
 
 

@@ -17,9 +17,10 @@ from mesh.cli import main
 from mesh.commands.help import EXAMPLES
 from mesh.core.kinds import Role
 from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
+from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.processes.nodes import LOOPBACK, Enrolled, own_venue
-from tests.support.processes.programs import PATIENCE_S, unwrap
+from tests.support.processes.programs import unwrap
 
 NOT_SETTINGS = {"directory", "until_eof", "after_restore", "takes_over", "retries_rejected"}
 """Options that select the device or apply to a single start."""
@@ -31,7 +32,7 @@ def _tapmesh(*arguments: str | Path, **environment: str) -> subprocess.Completed
         capture_output=True,
         text=True,
         check=False,
-        timeout=PATIENCE_S,
+        timeout=DEADLINE_S,
         stdin=subprocess.DEVNULL,
         env={**os.environ, "PYTHONPATH": str(TREE), **environment},
     )
@@ -207,7 +208,7 @@ def test_bash_completes_commands_and_options(require_program: Callable[[str], st
         capture_output=True,
         text=True,
         check=True,
-        timeout=PATIENCE_S,
+        timeout=DEADLINE_S,
         env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(TREE)},
     )
     assert done.stdout.splitlines() == list(asked.values()), done.stderr

@@ -22,12 +22,13 @@ from urllib.request import urlopen
 
 import pytest
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.processes.commands import READER, STALL
 from tests.support.processes.deployment import create_office, enrol
 from tests.support.processes.manual import Terminal
 from tests.support.processes.nodes import LOOPBACK, stop, until_in_sync
-from tests.support.processes.programs import PATIENCE_S, Program, run, run_ok, unwrap
+from tests.support.processes.programs import Program, run, run_ok, unwrap
 
 PAGE: Final = TREE / "docs" / "STALL.md"
 REPORT: Final = "mesh.commands.report:report"
@@ -102,7 +103,7 @@ class StallMachine:
 
     def _browse(self) -> None:
         """Follow the redirect file given to the browser, which keeps the key out of the process list."""
-        assert select.select([self._browsed], [], [], PATIENCE_S)[0], "the browser was not started"
+        assert select.select([self._browsed], [], [], DEADLINE_S)[0], "the browser was not started"
         opened = os.read(self._browsed, 4096).decode().strip()
         assert opened == (self.directory / "here" / "crepes" / "screen.html").as_uri()
         with urlopen(opened) as launched:
@@ -122,7 +123,7 @@ class StallMachine:
             check=False,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=DEADLINE_S,
             cwd=where,
             env=self.environment,
         )

@@ -14,9 +14,10 @@ import pytest
 
 from mesh.shell.service.status_socket import NotRunning, connect_status
 from mesh.shell.system.standard_input import take_fifo_backlog
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.commands import TAPMESH, WRISTBAND
 from tests.support.processes.deployment import create_office, enrol
-from tests.support.processes.programs import PATIENCE_S, Program, free_udp_port, run
+from tests.support.processes.programs import Program, free_udp_port, run
 
 
 @pytest.fixture
@@ -40,9 +41,9 @@ def reader_with_wristband(bar, **streams):
 
 def until_status(bar, condition):
     """Poll, because the program has no output to wait for."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + DEADLINE_S
     while time.monotonic() < deadline:
-        with suppress(NotRunning), connect_status(bar, PATIENCE_S) as program:
+        with suppress(NotRunning), connect_status(bar, DEADLINE_S) as program:
             if condition(program.request()):
                 return
         time.sleep(0.1)
@@ -78,7 +79,7 @@ def test_reader_with_unwritable_output_takes_money_warns_and_stops_cleanly(bar, 
         doctor = run(TAPMESH, "doctor", "--dir", bar, "--no-network", "--device", "none", "--json")
         assert ("output", "remark") in [(one["name"], one["outcome"]) for one in json.loads(doctor.stdout)["checks"]]
         reader.terminate()
-        assert reader.wait(PATIENCE_S) == 0
+        assert reader.wait(DEADLINE_S) == 0
 
 
 @pytest.mark.full
@@ -88,7 +89,7 @@ def test_reader_with_unwritable_output_takes_money_warns_and_stops_cleanly(bar, 
 def test_program_that_cannot_print_its_error_still_exits_with_its_code(tmp_path, name, kind):
     with unwritable(kind) as out:
         command = [sys.executable, "-m", "mesh", name, "run", "--dir", tmp_path]
-        assert subprocess.call(command, stdout=out, stderr=out, timeout=PATIENCE_S) == 2
+        assert subprocess.call(command, stdout=out, stderr=out, timeout=DEADLINE_S) == 2
 
 
 def test_both_streams_keep_their_order_and_are_flushed_at_exit():
@@ -97,7 +98,7 @@ def test_both_streams_keep_their_order_and_are_flushed_at_exit():
         "queue_standard_output(as_json=False)\n"
         "for number in range(30_000): print(number, file=sys.stderr if number % 2 else sys.stdout)"
     )
-    output = subprocess.check_output([sys.executable, "-c", script], stderr=subprocess.STDOUT, timeout=PATIENCE_S)
+    output = subprocess.check_output([sys.executable, "-c", script], stderr=subprocess.STDOUT, timeout=DEADLINE_S)
     assert list(map(int, output.split())) == list(range(30_000))
 
 

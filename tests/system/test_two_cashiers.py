@@ -11,6 +11,7 @@ from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
 
 from mesh.shell.system.files import write_new_file
+from tests.support.deadline import DEADLINE_S
 from tests.support.fiscal.processes import is_acknowledged
 from tests.support.processes.commands import CATALOGUE, SETTLEMENT, STAFF, TAPMESH
 from tests.support.processes.deployment import (
@@ -26,7 +27,7 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.event import wait_until
-from tests.support.processes.programs import PATIENCE_S, free_tcp_ports, run_ok
+from tests.support.processes.programs import free_tcp_ports, run_ok
 
 REPLIES = ("amber", "paid", "refused", "drawer", "signed_in", "report", "closed")
 
@@ -40,10 +41,10 @@ class Page:
 
     def _connect(self):
         if not self._is_tablet:
-            return closing(HTTPConnection(HOST, self._port, timeout=PATIENCE_S))
+            return closing(HTTPConnection(HOST, self._port, timeout=DEADLINE_S))
         context = ssl.create_default_context()
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # Staff accept the self-signed certificate.
-        return closing(HTTPSConnection(HOST, self._port, timeout=PATIENCE_S, context=context))
+        return closing(HTTPSConnection(HOST, self._port, timeout=DEADLINE_S, context=context))
 
     def fetch(self, path, body=None):
         with self._connect() as connection:

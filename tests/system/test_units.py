@@ -12,8 +12,8 @@ import pytest
 
 from mesh.cli import main
 from reader.screen.page_server import LAUNCH_FILE
+from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
-from tests.support.processes.programs import PATIENCE_S
 
 UNITS = TREE / "packaging" / "systemd"
 KIOSK = "tapmesh-kiosk@.service"
@@ -71,7 +71,7 @@ def test_unit_is_valid_and_confined(name: str, laid_out: Path, require_program: 
     )
     for arguments in checks:
         done = subprocess.run(
-            [analyze, *arguments], check=False, capture_output=True, text=True, timeout=PATIENCE_S, cwd=laid_out
+            [analyze, *arguments], check=False, capture_output=True, text=True, timeout=DEADLINE_S, cwd=laid_out
         )
         assert done.returncode == 0, done.stdout + done.stderr
 

@@ -69,7 +69,7 @@ OPENING_MS = 1_940_860_800_000
 SLOT_MS = 300_000
 QUIET_S = 0.4
 """Longer than one poll of the antenna, after which a register has nothing more to show."""
-PATIENCE_S = 120
+VIRTUAL_TIMEOUT_S = 120
 STAFF_EVENTS = {
     *("amber", "green", "red", "paid", "refused", "balance"),
     *("report", "receipt", "top_up_receipt", "drawer", "signed_in"),
@@ -258,6 +258,6 @@ class Venue:
 
 
 async def until(condition):
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(VIRTUAL_TIMEOUT_S):
         while not condition():  # noqa: ASYNC110 - virtual time
             await trio.sleep(0.1)

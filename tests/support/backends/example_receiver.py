@@ -23,11 +23,11 @@ from mesh.entries.tap_body import TapBody
 from mesh.shell.devices.device import open_device
 from mesh.testing.virtual.authority import VenueAuthority
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Wristband
 from tests.support.network.openapi import check_webhook
 from tests.support.paths import TREE
 from tests.support.processes.nodes import Enrolled
-from tests.support.processes.programs import PATIENCE_S
 
 PAGE: Final = TREE / "docs" / "BACKENDS.md"
 _RECORDER: Final = Path(__file__).with_name("request_recorder.py")
@@ -117,7 +117,7 @@ class Shop:
         self._until_open.close()
         if self._process is not None:
             self._process.send_signal(signal.SIGKILL)
-            self._process.wait(PATIENCE_S)
+            self._process.wait(DEADLINE_S)
 
     def requests(self) -> list[tuple[dict[str, str], bytes]]:
         """Return the headers and body of each distinct request received."""

@@ -17,7 +17,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
 
-from tests.support.browser.tab import PATIENCE_S, BrowserError, Tab
+from tests.support.browser.tab import BrowserError, Tab
+from tests.support.deadline import DEADLINE_S
 
 QUIET: Final = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
@@ -75,7 +76,7 @@ class Chromium:
             message["sessionId"] = session
         os.write(self._write, json.dumps(message).encode() + b"\0")
         while True:
-            response = self._messages.get(timeout=PATIENCE_S)
+            response = self._messages.get(timeout=DEADLINE_S)
             if response is None:
                 raise BrowserError("the browser ended")
             if response.get("id") != self._request_id:

@@ -4,8 +4,8 @@ import base64
 import time
 from abc import ABC, abstractmethod
 
-PATIENCE_S = 60
-"""Timeout that only detects hangs."""
+from tests.support.deadline import DEADLINE_S
+
 _POLL = """new Promise((done) => {
   const end = performance.now() + 1000, holds = () => { try { return CONDITION } catch { return false } };
   const look = () => {
@@ -50,7 +50,7 @@ class Tab(ABC):
 
     def until(self, condition):
         """Wait until a JavaScript expression is true, retrying across page loads. Return it if it is an object."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + DEADLINE_S
         while time.monotonic() < deadline:
             try:
                 if (value := self.run(_POLL.replace("CONDITION", condition))) is not False:

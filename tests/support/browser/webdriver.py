@@ -15,7 +15,8 @@ from contextlib import ExitStack, closing
 
 from wsproto import ConnectionType, WSConnection, events
 
-from tests.support.browser.tab import PATIENCE_S, BrowserError, Tab
+from tests.support.browser.tab import BrowserError, Tab
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.programs import free_tcp_ports
 
 POLL_S = 0.05
@@ -61,12 +62,12 @@ class Browser(ExitStack, Tab):
         with ours, theirs:
             subprocess.run([*self._inside, sys.executable, "-c", _PASS_SOCKET], stdin=theirs, check=True)
             connection = self.enter_context(socket.socket(fileno=socket.recv_fds(ours, 1, 1)[1][0]))
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + DEADLINE_S
         while connection.connect_ex(("127.0.0.1", self._port)):
             assert time.monotonic() < deadline, "the browser did not start"
             time.sleep(POLL_S)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection.settimeout(PATIENCE_S)
+        connection.settimeout(DEADLINE_S)
         return connection
 
 

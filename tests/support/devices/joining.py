@@ -23,10 +23,10 @@ from mesh.shell.office.join_codes import open_office
 from mesh.shell.office.venue import create_venue
 from mesh.shell.system.output import Output
 from mesh.views.config.automerge_document import ConfigFields
+from tests.support.deadline import DEADLINE_S
 
 LOOPBACK: Final = "127.0.0.1"
 NOON_S: Final = 1_780_000_000.0
-PATIENCE_S: Final = 60
 READER: Final = frozenset({Role.READER})
 
 
@@ -72,7 +72,7 @@ class OpenOffice:
         return [certificate.name for certificate in open_office(self.venue).authority.issued()]
 
     async def join(self, code: JoinCode, directory: Path, *, at: Endpoint | None = None) -> JoinResult:
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             return await join_venue(code, directory, at=at or self.at, interface=None, report=lambda text: None)
 
 

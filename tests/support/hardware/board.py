@@ -14,7 +14,8 @@ from mesh.shell.join.server import JoinServerOptions, serve_joins
 from mesh.shell.net.network import Endpoint
 from reader.board.cli import board
 from reader.board.machine import Machine
-from tests.support.devices.joining import LOOPBACK, PATIENCE_S, OpenOffice, RecordedOutput, make_event
+from tests.support.deadline import DEADLINE_S
+from tests.support.devices.joining import LOOPBACK, OpenOffice, RecordedOutput, make_event
 
 READER = "tapmesh-reader@device.service"
 ORDERS = "tapmesh-reader@device.socket"
@@ -114,9 +115,9 @@ def running_office(directory, name="Riverside"):
 
     thread = Thread(target=trio.run, args=(serve,), daemon=True)
     thread.start()
-    office, scope, token = opened.get(timeout=PATIENCE_S)
+    office, scope, token = opened.get(timeout=DEADLINE_S)
     try:
         yield office
     finally:
         token.run_sync_soon(scope.cancel)
-        thread.join(PATIENCE_S)
+        thread.join(DEADLINE_S)

@@ -5,9 +5,9 @@ import socket
 import threading
 from contextlib import suppress
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.printer import READY, STATUS_REQUEST
 from tests.support.processes.deployment import HOST
-from tests.support.processes.programs import PATIENCE_S
 
 
 class NetworkPrinter:
@@ -21,7 +21,7 @@ class NetworkPrinter:
 
     def paper(self, text):
         """Return the next job that contains this text, passing over the others."""
-        while text not in (job := self._jobs.get(timeout=PATIENCE_S)):
+        while text not in (job := self._jobs.get(timeout=DEADLINE_S)):
             pass
         return job
 

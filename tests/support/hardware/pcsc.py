@@ -19,10 +19,11 @@ from reader.chips.emulator import activate_chip
 from reader.chips.image import load_image, save_image
 from reader.chips.pcsc_library import Context, SlotState
 from reader.chips.timing import LAYOUTS
+from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.radio import Memory
 from tests.support.network.lan import Namespace, unavailable_reason
 from tests.support.prerequisites import unless_system
-from tests.support.processes.programs import PATIENCE_S, eventually
+from tests.support.processes.programs import eventually
 
 DRIVER = Path("/usr/lib/pcsc/drivers/serial/libifdvpcd.so")
 PORT = 35963
@@ -68,21 +69,21 @@ class Pcscd:
         if self.process is not None:
             self.socket.unlink(missing_ok=True)
             self.process.kill()
-            self.process.wait(PATIENCE_S)
+            self.process.wait(DEADLINE_S)
             self.process = None
 
     def until_empty(self, slot=0):
         """Wait until pcscd, which polls vpcd, has noticed a removal."""
         with closing(Context()) as context:
             name, state = context.reader_names()[slot], SlotState()
-            while (state := context.wait_for_change(name, known := state, PATIENCE_S * 1000)).has_card:
+            while (state := context.wait_for_change(name, known := state, DEADLINE_S * 1000)).has_card:
                 assert state is not known, "the wristband was not removed"
 
     @contextmanager
     def presenting(self, band, intercept=lambda command, respond: respond(command), slot=0):
         """Hold a wristband on the reader. It leaves early if `intercept` returns None instead of a response."""
         with self.namespace.entered():
-            connection = socket.create_connection(("127.0.0.1", PORT + slot), PATIENCE_S)
+            connection = socket.create_connection(("127.0.0.1", PORT + slot), DEADLINE_S)
         connection.settimeout(None)
         thread = threading.Thread(target=_serve, args=(connection, Firmware(band, intercept)), daemon=True)
         thread.start()
@@ -91,7 +92,7 @@ class Pcscd:
         finally:
             with suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
-            thread.join(PATIENCE_S)
+            thread.join(DEADLINE_S)
             connection.close()
 
 

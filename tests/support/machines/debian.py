@@ -7,6 +7,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from tests.support.deadline import DEADLINE_S
+
 SUITE = "trixie"
 OPTIONS = (
     "--mode=root",
@@ -16,7 +18,6 @@ OPTIONS = (
     "--dpkgopt=force-unsafe-io",
 )
 DEFAULT_MIRROR = "http://deb.debian.org/debian"
-BUILD_S_MAX = 1200
 
 
 def blank_root():
@@ -39,7 +40,7 @@ def _build(target):
     isolated = ("setpriv", "--pdeathsig", "KILL", "unshare", "--mount-proc", "--pid", "--fork", "--kill-child")
     command = [*isolated, "mmdebstrap", *OPTIONS, SUITE, target, _mirror()]
     done = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=BUILD_S_MAX
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=10 * DEADLINE_S
     )
     assert done.returncode == 0, done.stdout + done.stderr
 

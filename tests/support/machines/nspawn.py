@@ -21,11 +21,11 @@ import uuid
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.machines.debian import blank_root
 from tests.support.network import lan
 
 NEEDED = ("systemd-nspawn", "mmdebstrap", "apt-get", "findmnt")
-PATIENCE_S = 600
 USER = "organiser"
 SWITCH = "switch"
 SERIAL_PORT = "ttyUSB0"
@@ -43,7 +43,7 @@ echo '{USER} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{USER}
 
 def wait_until(condition, describe=lambda: ""):
     """Poll `condition`, and return its first true value. `describe` explains a timeout."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + 5 * DEADLINE_S
     while not (value := condition()):
         assert time.monotonic() < deadline, f"timed out: {describe()}"
         time.sleep(0.2)
@@ -116,7 +116,7 @@ class Machine:
     def cut_power(self):
         """Kill every process at once. Unlike a real power cut, this loses no write that the kernel has accepted."""
         if self._supervisor is not None:
-            self._supervisor.communicate(timeout=PATIENCE_S)
+            self._supervisor.communicate(timeout=5 * DEADLINE_S)
             self._supervisor = self._init_pid = None
 
     def command(self, script, user=USER, *options):
@@ -131,7 +131,7 @@ class Machine:
         streams = {"input": "", "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         # The installer runs its work under `nice`, which on a busy host would starve it. This offsets that.
         command = self.command(script, user, "--nice=-10")
-        done = subprocess.run(command, **streams, text=True, check=False, timeout=PATIENCE_S)
+        done = subprocess.run(command, **streams, text=True, check=False, timeout=5 * DEADLINE_S)
         assert done.returncode == 0 or not check, f"{self.name}: {script}: exit code {done.returncode}\n{done.stdout}"
         return done
 
@@ -148,7 +148,7 @@ class Machine:
         finally:
             if self._supervisor is not None:
                 self.run(f"systemctl stop {unit}", user="root", check=False)
-            process.communicate(timeout=PATIENCE_S)
+            process.communicate(timeout=5 * DEADLINE_S)
 
     def path(self, inside):
         """Return the host's path of a file on the running machine. It must not lead through an absolute symlink."""

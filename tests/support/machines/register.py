@@ -11,8 +11,9 @@ import httpx2
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.serial_board import PtyBoard
-from tests.support.machines.nspawn import PATIENCE_S, wait_until
+from tests.support.machines.nspawn import wait_until
 
 LAUNCH_FILE = "/var/lib/tapmesh/device/screen.html"
 IN_LIST_PASSIVE_TARGET = 0x4A
@@ -93,7 +94,7 @@ class Register:
         if (launch := self._launch()) is None:
             return None
         port, key = launch
-        with self.machine.host.namespace.entered(), httpx2.Client(timeout=PATIENCE_S, trust_env=False) as http:
+        with self.machine.host.namespace.entered(), httpx2.Client(timeout=DEADLINE_S, trust_env=False) as http:
             try:
                 response = http.get(f"http://127.0.0.1:{port}{path}", headers={"x-tapmesh-key": key})
             except httpx2.TransportError:
@@ -106,7 +107,7 @@ class Register:
         wait_until(lambda: (self.fetch("/about") or {}).get("has_antenna"), self.machine.journal)
         port, key = self._launch()
         with self.machine.host.namespace.entered():
-            connection = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
+            connection = socket.create_connection(("127.0.0.1", port), DEADLINE_S)
         with closing(connection):
             yield Page(connection, f"127.0.0.1:{port}", f"{key}&screen={self._screen_id}")
 

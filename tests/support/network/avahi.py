@@ -14,10 +14,10 @@ from queue import SimpleQueue
 from typing import Final
 
 from mesh.shell.net.discovery import SERVICE_TYPE
+from tests.support.deadline import DEADLINE_S
 from tests.support.network.lan import INTERFACE, Host
 
 PROGRAMS: Final = ("dbus-daemon", "avahi-daemon", "avahi-browse", "unshare", "mount")
-PATIENCE_S: Final = 60
 BUS: Final = """<busconfig>
 <type>session</type><listen>unix:path={bus}</listen><auth>EXTERNAL</auth>
 <policy context="default"><allow send_destination="*" eavesdrop="true"/></policy>
@@ -62,7 +62,7 @@ class Browser:
 
     def browse(self) -> dict[str, ServiceInstance]:
         """Return the current instances by name. Uncached ones take about a second to appear."""
-        done = subprocess.run(self.command, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+        done = subprocess.run(self.command, capture_output=True, text=True, check=False, timeout=DEADLINE_S)
         assert done.returncode == 0, done.stderr
         seen: dict[str, ServiceInstance] = {}
         for line in done.stdout.splitlines():
@@ -81,7 +81,7 @@ class Browser:
 
     def until(self, condition: Callable[[dict[str, ServiceInstance]], bool]) -> dict[str, ServiceInstance]:
         """Browse repeatedly until the instances meet `condition`."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + DEADLINE_S
         while not condition(seen := self.browse()):
             assert time.monotonic() < deadline, seen
         return seen
@@ -106,7 +106,7 @@ def avahi(host: Host, directory: Path) -> Iterator[Browser]:
     with _running([*host.namespace.inside, *isolated, "sh", "-euc", START.format(directory=directory)]) as daemon:
         line = ""
         while "Server startup complete" not in line:
-            line = daemon.get(timeout=PATIENCE_S)
+            line = daemon.get(timeout=DEADLINE_S)
             assert line, "avahi did not start"
         browse = ("avahi-browse", "--parsable", "--resolve", "--terminate", SERVICE_TYPE.removesuffix(".local."))
         yield Browser((*host.namespace.inside, "env", f"DBUS_SYSTEM_BUS_ADDRESS=unix:path={bus}", *browse))
@@ -131,7 +131,7 @@ def _running(command: list[str]) -> Iterator[SimpleQueue[str]]:
         yield lines
     finally:
         process.kill()
-        process.wait(timeout=PATIENCE_S)
+        process.wait(timeout=DEADLINE_S)
         reading.join()
         output.close()
 

@@ -25,10 +25,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.programs import Program
 
 NEEDED: Final = ("ip", "tc", "unshare", "nsenter", "setpriv")
-PATIENCE_S: Final = 20
 INTERFACE: Final = "eth0"
 _DROP_ALL: Final = f"""
 table inet partition {{
@@ -51,7 +51,7 @@ class Namespace:
         self._holder = subprocess.Popen(unshare, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         assert self._holder.stdout is not None
         if self._holder.stdout.readline() != b"ready\n":
-            _, complaint = self._holder.communicate(timeout=PATIENCE_S)
+            _, complaint = self._holder.communicate(timeout=DEADLINE_S)
             raise PermissionError(complaint.decode().strip())
 
     @property
@@ -85,13 +85,13 @@ class Namespace:
 
     def _ip(self, *arguments: str, stdin: str = "") -> str:
         command = [*self.inside, "ip", *arguments]
-        done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=DEADLINE_S)
         assert done.returncode == 0, f"{arguments} {stdin}: {done.stderr}"
         return done.stdout
 
     def close(self) -> None:
         self._holder.kill()
-        self._holder.communicate(timeout=PATIENCE_S)
+        self._holder.communicate(timeout=DEADLINE_S)
 
 
 @dataclass(frozen=True)
@@ -120,11 +120,11 @@ class Host:
     def partitioned(self) -> Iterator[None]:
         """Silently drop all of the host's packets during the block, with nftables. Its link stays up."""
         nft = [*self.namespace.inside, "nft", "--file", "-"]
-        subprocess.run(nft, input=_DROP_ALL, text=True, check=True, timeout=PATIENCE_S)
+        subprocess.run(nft, input=_DROP_ALL, text=True, check=True, timeout=DEADLINE_S)
         try:
             yield
         finally:
-            subprocess.run(nft, input="delete table inet partition\n", text=True, check=True, timeout=PATIENCE_S)
+            subprocess.run(nft, input="delete table inet partition\n", text=True, check=True, timeout=DEADLINE_S)
 
     def take_address(self, address: str) -> None:
         """Replace the IPv4 address, as a new DHCP lease would."""
@@ -201,7 +201,7 @@ class Lan:
         for sender in self.hosts:
             sender.namespace.ip(f"link set {INTERFACE} gso_max_segs 1")
         command = f"tc qdisc add dev {host.port} root tbf rate {kbit_s}kbit burst 3000 limit 16000"
-        subprocess.run([*self.core.inside, *command.split()], check=True, timeout=PATIENCE_S)
+        subprocess.run([*self.core.inside, *command.split()], check=True, timeout=DEADLINE_S)
 
     def block_multicast(self, host: Host) -> None:
         """Drop multicast towards the host only, as some access points do for sleeping clients."""

@@ -8,8 +8,9 @@ from contextlib import closing
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.processes.deployment import HOST
-from tests.support.processes.programs import PATIENCE_S, Program, eventually
+from tests.support.processes.programs import Program, eventually
 
 METRICS = f"--metrics={HOST}:0"
 _POLL_S = 0.1
@@ -17,7 +18,7 @@ _POLL_S = 0.1
 
 def fetch(program: Program, path: str, method: str = "GET") -> tuple[int, str]:
     """Return the status and body of a request to the program's metrics port."""
-    with closing(http.client.HTTPConnection(HOST, program.first("metrics")["port"], timeout=PATIENCE_S)) as connection:
+    with closing(http.client.HTTPConnection(HOST, program.first("metrics")["port"], timeout=DEADLINE_S)) as connection:
         connection.request(method, path)
         response = connection.getresponse()
         return response.status, response.read().decode()

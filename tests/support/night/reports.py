@@ -36,7 +36,7 @@ from mesh.views.night.report import (
     TapLatency,
     ZoneBacklog,
 )
-from tests.support.processes.programs import PATIENCE_S
+from tests.support.deadline import DEADLINE_S
 
 NOW_MS = 1_940_000_000_000
 HOUR_MS = 3_600_000
@@ -160,7 +160,7 @@ def serving(directory, read, listen=Endpoint("127.0.0.1", 0)) -> Iterator:  # no
 
     thread = threading.Thread(target=trio.run, args=(serve,))
     thread.start()
-    endpoint, scope, token = started.result(PATIENCE_S)
+    endpoint, scope, token = started.result(DEADLINE_S)
     try:
         yield endpoint
     finally:

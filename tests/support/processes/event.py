@@ -5,11 +5,12 @@ import subprocess
 import time
 from contextlib import ExitStack
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
 from tests.support.paths import TREE
 from tests.support.processes.commands import CARD_TERMINAL, TAPMESH
 from tests.support.processes.deployment import LISTEN
-from tests.support.processes.programs import PATIENCE_S, Program, free_udp_port, run_ok
+from tests.support.processes.programs import Program, free_udp_port, run_ok
 
 
 class Event(ExitStack):
@@ -91,6 +92,6 @@ def phone_address(program):
 
 def wait_until(condition):
     """Repeat a blocking query until it is true. The deadline only ends a test that hangs."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + DEADLINE_S
     while not condition():
         assert time.monotonic() < deadline

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
-from tests.support.processes.programs import PATIENCE_S
 
 DOCS: Final = TREE / "docs"
 PAGES: Final = [DOCS / link for link in re.findall(r"\((operating/.+?)\)", (DOCS / "OPERATING.md").read_text("utf-8"))]
@@ -93,7 +93,7 @@ class Terminal:
     def until(self, *words: str) -> str:
         """Return the next line that contains one of these phrases."""
         while True:
-            line = self._lines.get(timeout=PATIENCE_S)
+            line = self._lines.get(timeout=DEADLINE_S)
             self.seen.append(line)
             assert line, f"ended before it said {words}: {''.join(self.seen)}"
             if any(word in line for word in words):
@@ -107,12 +107,12 @@ class Terminal:
     def interrupt(self) -> int:
         """Send SIGINT, and return the exit code."""
         self.process.send_signal(signal.SIGINT)
-        return self.process.wait(timeout=PATIENCE_S)
+        return self.process.wait(timeout=DEADLINE_S)
 
     def close(self) -> None:
         if self.process.poll() is None:
             self.process.kill()
-        self.process.wait(timeout=PATIENCE_S)
+        self.process.wait(timeout=DEADLINE_S)
         self._reading.join()
         for pipe in (self.process.stdin, self.process.stdout):
             assert pipe is not None
@@ -206,7 +206,7 @@ class Machines:
             check=False,
             capture_output=True,
             text=True,
-            timeout=2 * PATIENCE_S,
+            timeout=DEADLINE_S,
             cwd=self.directory / machine,
             env=self.environment(machine),
         )

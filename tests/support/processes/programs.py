@@ -23,10 +23,9 @@ from tempfile import TemporaryFile
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 
-PATIENCE_S: Final = 60
-"""Timeout for hung programs. No test draws conclusions from durations."""
 HEARTBEAT_EVENTS: Final = frozenset({"held", "plan", "batch"})
 """Events that recur even when a program is stuck."""
 PORTS: Final = range(20_000, 32_000)
@@ -141,7 +140,7 @@ class Program:
 
     def until(self, *events: str) -> Line:
         """Return the next of these events. Fail with the program's output if it exits first."""
-        return self.until_within(PATIENCE_S, *events)
+        return self.until_within(DEADLINE_S, *events)
 
     def until_within(self, seconds: float, *events: str) -> Line:
         """Like `until`, but raise `queue.Empty` after `seconds` without output other than that of heartbeats."""
@@ -181,12 +180,12 @@ class Program:
 
     def wait(self) -> int:
         """Wait for the program to exit, and return its exit code."""
-        return self.process.wait(timeout=PATIENCE_S)
+        return self.process.wait(timeout=DEADLINE_S)
 
     def kill(self) -> None:
         """Send SIGKILL and close the pipes."""
         self.process.kill()
-        self.process.wait(timeout=PATIENCE_S)
+        self.process.wait(timeout=DEADLINE_S)
         self._reading.join()
         for pipe in (self.stdin, self.stdout, self.stderr):
             pipe.close()
@@ -207,7 +206,7 @@ def run(command: str, *arguments: str | Path, tree: Path = TREE) -> subprocess.C
     ):
         process = _start(command, words, [file.fileno() for file in (stdin, stdout, stderr)], tree)
         try:
-            code = process.wait(PATIENCE_S)
+            code = process.wait(DEADLINE_S)
         finally:
             process.kill()
         stdout.seek(0)
@@ -224,7 +223,7 @@ def run_ok(command: str, *arguments: str | Path, tree: Path = TREE) -> str:
 
 def eventually(condition: Callable[[], object]) -> None:
     """Repeat a check that runs a command, until it holds."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + DEADLINE_S
     while not condition():
         assert time.monotonic() < deadline, "the condition did not come to hold"
 

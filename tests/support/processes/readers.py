@@ -13,6 +13,7 @@ from typing import Final
 from mesh.core.kinds import Kind
 from mesh.entries.tap_body import decode_tap
 from mesh.shell.storage.read_only import inspect_directory
+from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
 from tests.support.network.lan import Host
 from tests.support.processes.commands import READER, WRISTBAND
@@ -24,7 +25,6 @@ ZONE: Final = "field"
 NFC_PORT: Final = 17_700
 """A port on each namespace's own loopback interface."""
 
-CONVERGENCE_S_MAX: Final = 120.0
 POLL_S: Final = 1.0
 LATE_KINDS: Final = {Kind.CLOSE, Kind.END, Kind.LATENCY, Kind.HEARTBEAT, Kind.CONFIRMATION}
 
@@ -174,7 +174,7 @@ def until_converged(bars: Sequence[Bar]) -> str:
 
     Stores only grow, so until then the bar with the fewest entries must receive more.
     """
-    deadline = time.monotonic() + CONVERGENCE_S_MAX
+    deadline = time.monotonic() + DEADLINE_S
     while True:
         statuses = [status(bar.running) for bar in bars]
         if len({line["digest"] for line in statuses}) == 1:

@@ -33,10 +33,9 @@ from mesh.shell.devices.notices import DeviceNotice, PeerDisconnected
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import EnrolledDevice, LogWriter, Venue
 
-PATIENCE_S: Final = 30
-"""Timeout that only detects hangs."""
 ZONE: Final = "north"
 _LOOPBACK: Final = Endpoint("127.0.0.1", 0)
 
@@ -63,7 +62,7 @@ class Scene:
         """Wait until the victim logs a message that contains `fragment`."""
         while not any(fragment in remark for remark in self.remarks):
             self._told = trio.Event()
-            with trio.move_on_after(PATIENCE_S) as patience:
+            with trio.move_on_after(DEADLINE_S) as patience:
                 await self._told.wait()
             if patience.cancelled_caught:
                 raise AssertionError(f"the victim never said {fragment!r}, only {self.remarks}")
@@ -189,7 +188,7 @@ async def scene(directory: Path) -> AsyncIterator[Scene]:
     places = {
         name: venue.device(name, Role.READER).write_directory(directory / name) for name in ("victim", "neighbour")
     }
-    with trio.fail_after(PATIENCE_S * 2):
+    with trio.fail_after(DEADLINE_S * 2):
         async with (
             open_device(places["victim"], zone=ZONE) as victim,
             open_device(places["neighbour"], zone=ZONE) as other,

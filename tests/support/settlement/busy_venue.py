@@ -8,6 +8,7 @@ from contextlib import ExitStack
 import trio
 
 from mesh.shell.service.status_socket import connect_status
+from tests.support.deadline import DEADLINE_S
 from tests.support.network.load_balancer import BACKENDS, GATEWAY_WITH_NAMES
 from tests.support.processes.commands import CATALOGUE, TAPMESH
 from tests.support.processes.deployment import (
@@ -19,7 +20,7 @@ from tests.support.processes.deployment import (
     peer_option,
     publish_list,
 )
-from tests.support.processes.programs import PATIENCE_S, Program
+from tests.support.processes.programs import Program
 from tests.support.settlement.cluster import HOST, poll
 from tests.support.settlement.uploader import PRICE_MINOR, Uploader
 
@@ -109,7 +110,7 @@ class BusyVenue(ExitStack):
 
     def bar_log(self):
         """Return the status of the bar's money log, with `head_seq` and the acknowledged `receipt_seq`."""
-        with connect_status(self.bar.directory, PATIENCE_S) as client:
+        with connect_status(self.bar.directory, DEADLINE_S) as client:
             (log,) = (log for log in client.request()["own"]["logs"] if log["lane"] == "MONEY")
         return log
 

@@ -15,10 +15,11 @@ from pathlib import Path
 
 import psycopg
 
+from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.prerequisites import unless_system
 from tests.support.processes.daemons import Daemon, unprivileged
-from tests.support.processes.programs import PATIENCE_S, free_tcp_ports
+from tests.support.processes.programs import free_tcp_ports
 from tests.support.settlement.postgres import server_programs
 
 DEPLOY = TREE / "deploy"
@@ -27,7 +28,7 @@ SWITCH = "cluster"
 _POLL_S = 0.1
 
 
-def poll(condition, seconds=2 * PATIENCE_S):
+def poll(condition, seconds=DEADLINE_S):
     """Return the first true result of `condition`. The pause leaves the processors to the servers."""
     deadline = time.monotonic() + seconds
     while not (result := condition()):
@@ -124,7 +125,7 @@ class Cluster(ExitStack):
             capture_output=True,
             text=True,
             check=False,
-            timeout=PATIENCE_S,
+            timeout=DEADLINE_S,
             cwd=self.directory,
             env={"PATH": "/usr/bin:/bin", "LANG": "C.UTF-8", "HOME": str(self.directory), **(environment or {})},
             start_new_session=True,  # Without a terminal, psql reads passwords from standard input.
@@ -207,7 +208,7 @@ class PatroniCluster(Cluster):
             replicas = [(by_name[name], state) for name, state in primary.query(query) or () if name in by_name]
             return len(replicas) == 2 and replicas[0][1] == "sync" and (primary, replicas[0][0], replicas[1][0])
 
-        return poll(find, 5 * PATIENCE_S)  # A former primary recovers and rewinds first.
+        return poll(find, 3 * DEADLINE_S)  # A former primary recovers and rewinds first.
 
     def start_node(self, node):
         self.start_etcd(node)

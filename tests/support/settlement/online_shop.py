@@ -17,10 +17,11 @@ from mesh.core.kinds import Kind, Lane
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.read_only import inspect_directory
+from tests.support.deadline import DEADLINE_S
 from tests.support.network.openapi import check_shop
 from tests.support.processes.commands import CATALOGUE, SETTLEMENT, STOCK
 from tests.support.processes.deployment import create_office, enrol, publish_list, start_settlement
-from tests.support.processes.programs import PATIENCE_S, Program, run_ok
+from tests.support.processes.programs import Program, run_ok
 from tests.support.register.stock import cash_sale
 
 PRICES: Final = "product;price\nBeer;6,50\nFries;4\nBeer 50 cl;7\n"
@@ -83,7 +84,7 @@ class Shop:
         self.secret = Path(opened["secret"]).read_text(encoding="utf-8").strip()
 
     def ask(self, method: str, order: str, body: str = "", secret: str = "") -> tuple[int, Any]:
-        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE_S)) as connection:
             headers = {"Authorization": f"Bearer {secret or self.secret}"}
             request = (method, f"/v1/orders/{order}", body, headers)
             connection.request(*request)

@@ -15,7 +15,8 @@ from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.settings import new_event_fields
 from mesh.shell.office.venue import create_venue
 from mesh.shell.system.lock import StoreInUse, lock_directory, share_directory
-from tests.support.office import WAIT_S_MAX, running_office
+from tests.support.deadline import DEADLINE_S
+from tests.support.office import running_office
 
 
 @pytest.fixture(scope="module")
@@ -97,7 +98,7 @@ def test_long_job_shows_progress_then_streams_its_file(browser, monkeypatch, tmp
 
     def slow(form):
         form.progress(1, 4)
-        assert release.wait(WAIT_S_MAX)
+        assert release.wait(DEADLINE_S)
         return Download('a "b".zip', "application/zip", tmp_path / "large")
 
     monkeypatch.setitem(ROUTES.actions, "/test", Action("Archiving", slow))

@@ -17,9 +17,9 @@ from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.wal import wal_bytes
+from tests.support.deadline import DEADLINE_S
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
-from tests.support.office import WAIT_S_MAX
 from tests.support.replication.network import runs_of
 
 
@@ -44,7 +44,7 @@ def test_overlapping_snapshots_do_not_let_the_write_ahead_log_grow(tmp_path, mon
     monkeypatch.setattr(replica, "WAL_GROWTH_BYTES_MAX", 3 * save_bytes)
 
     def read_after(not_before):
-        while time.monotonic() < not_before + WAIT_S_MAX:
+        while time.monotonic() < not_before + DEADLINE_S:
             with suppress(StillLoading), loader.read(not_before) as snapshot:
                 return snapshot.holdings.views.tables.saved.read("table", b"key")
         pytest.fail("no snapshot was loaded")

@@ -12,12 +12,12 @@ import pytest
 from mesh.dashboard.server import CERTIFICATE_FILE, FILES, TOKEN_FILE, open_endpoint
 from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
+from tests.support.deadline import DEADLINE_S
 from tests.support.night.reports import serving, troubled_night
-from tests.support.processes.programs import PATIENCE_S
 
 
 def request(endpoint, path, method="GET", **headers):
-    with closing(HTTPConnection(urlsplit(endpoint.url).netloc, timeout=PATIENCE_S)) as connection:
+    with closing(HTTPConnection(urlsplit(endpoint.url).netloc, timeout=DEADLINE_S)) as connection:
         connection.request(method, path, headers=headers)
         response = connection.getresponse()
         return response.status, response.read(), response.headers
@@ -58,7 +58,7 @@ def test_the_server_answers_during_a_read(tmp_path):
         for _ in range(2):
             status, body, _ = request(endpoint, "/report", authorization=f"Bearer {endpoint.token}")
             assert (status, json.loads(body)) == (200, {"error": None, "report": None})
-            assert reading.wait(PATIENCE_S)
+            assert reading.wait(DEADLINE_S)
         release.set()
 
 
@@ -80,6 +80,6 @@ def test_an_address_that_is_not_known_to_be_loopback_gets_tls(tmp_path):
         context = ssl.create_default_context(cafile=tmp_path / CERTIFICATE_FILE)
         context.check_hostname = False
         url = urlsplit(endpoint.url)
-        with closing(HTTPSConnection(url.netloc, timeout=PATIENCE_S, context=context)) as connection:
+        with closing(HTTPSConnection(url.netloc, timeout=DEADLINE_S, context=context)) as connection:
             connection.request("GET", "/")
             assert (url.scheme, connection.getresponse().status) == ("https", 200)

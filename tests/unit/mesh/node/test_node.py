@@ -17,7 +17,8 @@ from mesh.node.index import LogIndex
 from mesh.replication.events import Received
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-from tests.support.library import HOST, PATIENCE_S, forge
+from tests.support.deadline import DEADLINE_S
+from tests.support.library import HOST, forge
 
 KIND = APPLICATION_KINDS[0]
 
@@ -36,7 +37,7 @@ def start(authority, tmp_path):
 
 
 async def take(events, count):
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(DEADLINE_S):
         return [await anext(events) for _ in range(count)]
 
 
@@ -190,7 +191,7 @@ async def test_cursor_from_a_branch_that_the_node_does_not_have_is_rewound(start
 async def test_replicated_entries_return_to_a_member_that_was_restored(start, tmp_path):
     shutil.copytree(tmp_path / "a", tmp_path / "backup")
     async with start("b") as b:
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             async with start("a", b) as a:
                 entries = await write(a, 2)
                 await a.wait_replicated()
@@ -235,14 +236,14 @@ async def test_wait_synced_awaits_every_named_peer(start):
     async with start("a") as a, start("b") as b:
         entries = await write(a, 20)
         async with start("c", b, a) as c:
-            with trio.fail_after(PATIENCE_S):
+            with trio.fail_after(DEADLINE_S):
                 await c.wait_synced("a", "b")
             assert await read(c) == entries
 
 
 async def test_wait_synced_does_not_rely_on_a_link_that_was_in_sync_before_it_stalled(start, monkeypatch):
     async with start("b") as b, start("c", b) as c, trio.open_nursery() as nursery:
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             await c.wait_synced("b")
         node, stalled = member.host_of(c).node, []
         handle = node.handle
@@ -259,7 +260,7 @@ async def test_wait_synced_does_not_rely_on_a_link_that_was_in_sync_before_it_st
         monkeypatch.setattr(node, "handle", hold_received)
         entries = await write(b, 3)
         nursery.start_soon(deliver)
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             await c.wait_synced("b")
         assert node.handle == handle, "it returned while the link was stalled"
         assert await read(c) == entries
@@ -270,7 +271,7 @@ async def test_wait_replicated_returns_while_appends_continue(start):
     async with start("b") as b, start("a", b) as a, trio.open_nursery() as writers:
         await write(a, 1)
         writers.start_soon(write, a, 10**9)
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             await a.wait_replicated()
         writers.cancel_scope.cancel()
 

@@ -12,6 +12,7 @@ from mesh.spreadsheets.prices import BadPrices, read_prices
 from mesh.spreadsheets.staff import read_staff
 from mesh.spreadsheets.stock import read_stock
 from mesh.spreadsheets.workbook import read_workbook
+from tests.support.deadline import DEADLINE_S
 from tests.support.workbooks import ods_with_rows, with_rows
 
 
@@ -117,7 +118,7 @@ def test_number_formats_survive_libreoffice(suffix, tmp_path, require_program):
     (tmp_path / "in.xlsx").write_bytes(FORMATTED)
     profile = f"-env:UserInstallation={(tmp_path / 'profile').as_uri()}"
     command = [require_program("soffice"), profile, "--headless", "--convert-to", suffix, "--outdir", "out", "in.xlsx"]
-    subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=120)
+    subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=DEADLINE_S)
     assert_formats_are_applied((tmp_path / "out" / f"in.{suffix}").read_bytes())
 
 

@@ -12,6 +12,7 @@ from mesh.spreadsheets.devices import read_device_list
 from mesh.spreadsheets.prices import BadPrices, PriceRow, read_prices
 from mesh.spreadsheets.staff import read_staff
 from mesh.spreadsheets.stock import read_stock
+from tests.support.deadline import DEADLINE_S
 from tests.support.workbooks import DIRECTORY, altered, parts_of, with_rows, workbook, zipped
 
 EUR = Currency("EUR", 2)
@@ -118,7 +119,7 @@ def test_workbook_library_is_not_loaded_at_start_up():
 def test_installed_libreoffice_saves_what_we_read(suffix, tmp_path, require_program):
     profile = f"-env:UserInstallation={(tmp_path / 'profile').as_uri()}"
     command = [require_program("soffice"), profile, "--headless", "--convert-to", suffix, DIRECTORY / "event.fods"]
-    subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=120)
+    subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=DEADLINE_S)
     assert read_prices((tmp_path / f"event.{suffix}").read_bytes(), EUR) == PRICES
 
 

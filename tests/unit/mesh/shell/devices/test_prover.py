@@ -9,12 +9,13 @@ from mesh.shell.devices.notices import DoubleSpendDetected
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore
 from mesh.views.wristbands.evidence import verify_proof
 from mesh.views.wristbands.standing import WristbandStatus
+from tests.support.deadline import DEADLINE_S
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
 
 
 async def next_double_spend(notices):
-    with trio.fail_after(30):
+    with trio.fail_after(DEADLINE_S):
         while not isinstance(notice := await notices.receive(), DoubleSpendDetected):
             pass
     return notice
@@ -74,7 +75,7 @@ async def test_many_double_spends_are_all_proven(tmp_path):
     cards = {scene.spend_twice(scene.issue(number)) for number in range(150)}
     async with open_device(scene.replicate(tmp_path)) as device:
         notices = device.subscribe()
-        with trio.fail_after(60):
+        with trio.fail_after(DEADLINE_S):
             while len(proven) < len(cards):
                 notice = await next_double_spend(notices)
                 assert verify_proof(notice.case, device.root).card == notice.conflict.card

@@ -17,10 +17,10 @@ from mesh.shell.devices.device import open_device
 from mesh.shell.net.discovery import DiscoveryEvent, PeerFound
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.transport import BoundListeners
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Venue
 
 LINKS_MAX = 2 * LINKS_WANTED
-PATIENCE_S = 60.0
 
 
 class MemoryListener(trio.abc.Listener[trio.abc.Stream]):
@@ -115,7 +115,7 @@ async def test_peer_over_the_link_limit_is_rejected_without_a_ban_and_admitted_l
         mock_clock.jump(0.001)
         await trio.lowlevel.checkpoint()
 
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(DEADLINE_S):
         async with trio.open_nursery() as nursery:
             for device in (hub, *bars):
                 directory = device.write_directory(tmp_path / device.certificate.name)

@@ -17,6 +17,7 @@ from mesh.shell.net.tls import HandshakeRefused, SilentDisconnect, client_contex
 from mesh.shell.net.tls_stream import TlsStream
 from mesh.shell.office.authority import create_authority, open_authority
 from mesh.shell.system.files import KeyFileExposed
+from tests.support.deadline import DEADLINE_S
 from tests.support.devices.enrolment import enrol
 
 
@@ -56,7 +57,7 @@ async def _listening(identity):
     send, receive = trio.open_memory_channel(10)
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
 
-    with trio.fail_after(20):
+    with trio.fail_after(DEADLINE_S):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.serve_listeners, lambda stream: _serve(stream, identity, send), [listener])
             yield listener.socket.getsockname()[1], receive
@@ -152,7 +153,7 @@ async def test_revoked_device_cannot_come_back_by_resuming_its_session(bar_a, ba
 
         def connect(session):
             with (
-                socket.create_connection(("127.0.0.1", port), timeout=10) as plain,
+                socket.create_connection(("127.0.0.1", port), timeout=DEADLINE_S) as plain,
                 context.wrap_socket(plain, session=session) as tls,
             ):
                 assert tls.recv(5) == b"hello"

@@ -29,6 +29,7 @@ from mesh.shell.office.venue import NotIssued, build_bootstrap
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.files import write_new_file
+from tests.support.deadline import DEADLINE_S
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
@@ -202,7 +203,7 @@ async def test_received_revocation_survives_the_loss_of_the_replica(office, tmp_
     directory = office.till.write_directory(tmp_path / "till")
     import_bootstrap(load_identity(directory), export_bootstrap(load_identity(office.directory / MANAGER_DIRECTORY)))
     async with open_device(directory) as device:
-        with trio.fail_after(20):
+        with trio.fail_after(DEADLINE_S):
             while not await device.read_own(BatchStore.statements):
                 await trio.lowlevel.checkpoint()
     (directory / "replica.db").unlink()

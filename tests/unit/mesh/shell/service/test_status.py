@@ -24,10 +24,10 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service import status_socket
 from mesh.shell.service.status import StatusReporter, status_on_disk
 from mesh.shell.service.status_text import LINE_CHARS, format_status
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter, Venue, Wristband
 
 LOOPBACK = Endpoint("127.0.0.1", 0)
-PATIENCE_S = 30
 
 
 async def sell(device, author, *amounts):
@@ -62,7 +62,7 @@ def as_json(document):
 async def test_money_is_at_risk_until_durably_replicated(tmp_path):
     venue = Venue()
     bar, other = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(DEADLINE_S):
         async with (
             open_device(bar.write_directory(tmp_path / "a"), zone="north") as device,
             open_device(other.write_directory(tmp_path / "b"), zone="north") as replica,
@@ -131,7 +131,7 @@ async def test_replicas_are_not_counted_after_a_restart_until_confirmed(tmp_path
     venue = Venue()
     bar, other = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
     own, theirs = bar.write_directory(tmp_path / "a"), other.write_directory(tmp_path / "b")
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(DEADLINE_S):
         async with open_device(theirs, zone="north") as replica:
             async with open_device(own, zone="north") as device:
                 await sell(device, bar, 650)
@@ -157,7 +157,7 @@ async def connect(directory):
 
 
 def query(directory):
-    with status_socket.connect_status(directory, PATIENCE_S) as program:
+    with status_socket.connect_status(directory, DEADLINE_S) as program:
         return program.request()
 
 
@@ -204,7 +204,7 @@ async def test_socket_works_with_an_overlong_path(tmp_path):
 )
 async def test_invalid_request_closes_the_connection(tmp_path, sent):
     async with status_socket.serve_status(tmp_path, hello):
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(DEADLINE_S):
             stream = await connect(tmp_path)
             async with stream:
                 await stream.send_all(sent)

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from mesh.shell.system.output_queue import OutputQueue
-from tests.support.processes.programs import PATIENCE_S
+from tests.support.deadline import DEADLINE_S
 
 
 @pytest.fixture
@@ -31,7 +31,7 @@ def test_consumer_that_reads_late_gets_every_line_in_order(pipe, blocking):
     for line in lines:
         queue.put(line)
     assert [reader.readline() for _ in lines] == lines
-    assert (queue.drain(PATIENCE_S), queue.dropped, queue.stalled_s()) == (0, 0, 0)
+    assert (queue.drain(DEADLINE_S), queue.dropped, queue.stalled_s()) == (0, 0, 0)
 
 
 def test_overflow_replaces_the_oldest_lines_with_their_exact_count(pipe):
@@ -57,7 +57,7 @@ def test_lines_are_written_once_a_full_disk_has_room_again(pipe):
     with os.fdopen(os.open("/dev/full", os.O_WRONLY), "wb") as full:
         queue = OutputQueue(full.fileno(), gap)
         queue.put(b"one\ntwo\n")
-        assert queue.drain(PATIENCE_S) == 2
+        assert queue.drain(DEADLINE_S) == 2
         assert queue.error.errno == errno.ENOSPC
         os.dup2(descriptor, full.fileno())
         assert reader.read(8) == b"one\ntwo\n"
