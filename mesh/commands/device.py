@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from mesh.commands.device_load import load_command
 from mesh.commands.history import history_command
 from mesh.commands.labels import format_entries
 from mesh.commands.options import DIRECTORY, FILE, dir_option, existing_dir_option, signer_option
@@ -13,24 +14,20 @@ from mesh.commands.output import echo, exit_on_error
 from mesh.commands.settings import settings_command
 from mesh.core.certificate import DeviceCertificate, parse_venue_root
 from mesh.core.device_name import plain_name
-from mesh.core.enrolment import parse_bootstrap_bundle
 from mesh.core.text import format_count
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.office.venue import accept_response
-from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.notice_text import roles_text
-from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.quarantine import quarantine_replica
 from mesh.shell.system.files import read_file
-from mesh.shell.system.lock import StoreInUse
 
 
 @click.group()
 def device() -> None:
-    """Enrol this device by file, inspect it or repair its store.
+    """Enrol this device by file, load entries, inspect it or repair its store.
 
     To enrol over the network with a join code, use 'tapmesh join'.
     """
@@ -38,6 +35,7 @@ def device() -> None:
 
 device.add_command(settings_command)
 device.add_command(history_command)
+device.add_command(load_command)
 
 
 @device.command()
@@ -73,25 +71,6 @@ def accept(answer: Path, directory: Path) -> None:
         accepted, entries = accept_response(directory, data)
     echo(f"Enrolled: {describe_device(accepted.certificate)}")
     echo(f"Venue fingerprint {accepted.root.fingerprint}; imported {format_entries(entries)}.")
-
-
-@device.command()
-@click.argument("starter", type=FILE)
-@dir_option
-def load(starter: Path, directory: Path) -> None:
-    """Import the bootstrap bundle STARTER.
-
-    The bundle comes from 'tapmesh venue starter' and contains current limits, revocations and device certificates. A
-    running device applies it without interrupting sales and passes it on to its peers.
-    """
-    with exit_on_error():
-        data = read_file(starter, bytes_max=ENROLMENT_BYTES_MAX, meaning="the bootstrap bundle")
-        identity, batches = load_identity(directory), parse_bootstrap_bundle(data)
-        try:
-            entries = import_bootstrap(identity, batches)
-        except StoreInUse:
-            entries = submit_bootstrap(directory, data)
-    echo(f"Imported {format_entries(entries, 'new')}." if entries else "Nothing new: this device is up to date.")
 
 
 @device.command()

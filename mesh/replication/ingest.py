@@ -170,6 +170,9 @@ class Ingester:
             return False
         return seq >= self._first_untrusted_seq(log_id)
 
+    def renew_untrusted_budget(self, log_id: bytes) -> None:
+        self._untrusted_bytes.pop(log_id, None)
+
     def is_below_cutoff(self, log_id: bytes) -> bool:
         """Return True if a revocation's cutoff lies beyond every stored head of the log."""
         log = self.frontier.logs[log_id]

@@ -161,6 +161,10 @@ class Node:
         state = self._links.get(link)
         return 1 if state is None else state.session.wanted_bytes
 
+    def renew_untrusted_budget(self, log_id: bytes) -> None:
+        """Accept more untrusted entries of a quarantined log, because an operator is loading them. Quotas apply."""
+        self._ingester.renew_untrusted_budget(log_id)
+
     def restore(self, log_id: bytes, genesis: Genesis, branches: list[Branch], *, own: bool) -> list[Effect]:
         """Load a stored log at startup. It was validated when it was first accepted."""
         effects: list[Effect] = []

@@ -99,6 +99,8 @@ class Host:
         self._own_limiter, self._own_writers = trio.CapacityLimiter(1), trio.CapacityLimiter(1)
         self._fork_writes: list[Callable[[Store], None]] = []
         self._fork_writes_lock = trio.Lock()
+        self._comparisons: dict[int, trio.Event] = {}
+        """The node's pending reads of stored entries, by token."""
         self._nursery: trio.Nursery | None = None
         self._timer = trio.CancelScope()
 
@@ -223,6 +225,7 @@ class Host:
             case events.Attached(log_id, branch, parent):
                 self._queue_write(log_id, lambda store: store.attach(log_id, branch, parent), 0)
             case events.ReadBack():
+                self._comparisons[effect.token] = trio.Event()
                 self._spawn(self._read_back, effect)
             case events.AppendProof(_, body):
                 self._spawn(self.append, Lane.CONTROL, Kind.FORK_PROOF, body)
@@ -306,8 +309,14 @@ class Host:
     async def _read_back(self, effect: events.ReadBack) -> None:
         chunks = [await self.read_entries(effect.log_id, segments) for segments in effect.pieces]
         self.post(events.ReadBackDone(effect.token, chunks))
+        self._comparisons.pop(effect.token).set()
 
-    async def _make_durable(self) -> None:
+    async def wait_for_comparisons(self) -> None:
+        """Wait until every posted batch is placed. One that overlaps stored entries is first compared with them."""
+        while self._comparisons:
+            await next(iter(self._comparisons.values())).wait()
+
+    async def make_durable(self) -> None:
         """Wait until every entry that was folded would survive a power cut."""
         await self._flush_fork_writes()
         await self.replica.durable()
@@ -344,7 +353,7 @@ class Host:
         nursery.start_soon(self.replica.run)
         nursery.start_soon(self.verifier.run)
         nursery.start_soon(self._run_timer)
-        nursery.start_soon(self.checkpoints.run, self._make_durable)
+        nursery.start_soon(self.checkpoints.run, self.make_durable)
         for effect in effects:
             self._apply_effect(effect)
 

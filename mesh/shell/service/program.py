@@ -45,6 +45,7 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
 from mesh.shell.service.confirmations import run_confirmations
 from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.entry_import import ENTRIES_SUFFIX, import_entries_file
 from mesh.shell.service.health import publish_health, watch_free_space
 from mesh.shell.service.heartbeats import HeartbeatWriter
 from mesh.shell.service.metrics import monitor_device
@@ -323,8 +324,12 @@ async def _run(
 
 
 async def _serve_requests(device: Device, output: Output) -> None:
-    import_bundle, end_night = partial(import_bundle_file, device, output), partial(end_night_from_file, device)
-    await serve_spool(device, {BOOTSTRAP_SUFFIX: import_bundle, NIGHT_END_SUFFIX: end_night})
+    handlers = {
+        BOOTSTRAP_SUFFIX: partial(import_bundle_file, device, output),
+        ENTRIES_SUFFIX: partial(import_entries_file, device),
+        NIGHT_END_SUFFIX: partial(end_night_from_file, device),
+    }
+    await serve_spool(device, handlers)
 
 
 async def _run_status_server(device: Device, output: Output, *, task_status: trio.TaskStatus[None]) -> None:

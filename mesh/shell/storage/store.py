@@ -264,6 +264,14 @@ class BatchStore:
                 found += split_batch(chunk.count, chunk.blob)
         return found
 
+    def read_around(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[bytes]:
+        """Yield the entries of all rows that overlap a range, on any branch. The log need not be stored."""
+        sql = "SELECT branch.number FROM log JOIN branch ON branch.log = log.number WHERE log_id = ?"
+        for (branch,) in self._execute(sql, (log_id,)):
+            assert isinstance(branch, int)
+            for row in self.stored_batches(log_id, Segment(branch, first_seq, last_seq)):
+                yield from split_batch(row.last_seq - row.first_seq + 1, row.blob)
+
     def locate(self, log_id: bytes, segments: Sequence[Segment], locator: Sequence[Position]) -> Position | None:
         """Return the first position in `locator` that is on the chain described by `segments`.
 

@@ -83,7 +83,7 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
         ) from error
 
 
-def _passive_parameters(path: Path) -> str:
+def passive_parameters(path: Path) -> str:
     """Return URI parameters that stop a read-only connection from creating or writing the -wal and -shm files."""
     real = path.resolve()
     if not Path(f"{real}-wal").exists():
@@ -114,7 +114,7 @@ class StoreFile:
         flags = apsw.SQLITE_OPEN_URI | (
             apsw.SQLITE_OPEN_READONLY if read_only else apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
         )
-        parameters = "psow=0" + (_passive_parameters(path) if read_only and passive else "")
+        parameters = "psow=0" + (passive_parameters(path) if read_only and passive else "")
         with _translate_open_errors(path):
             self.db = apsw.Connection(f"file:{quote(str(path))}?{parameters}", flags=flags, vfs=vfs)
         try:

@@ -1,0 +1,140 @@
+"""`tapmesh device load`: import a bootstrap bundle, another device's entries, or a ledger's."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import click
+
+from mesh.commands.default_venue import is_venue
+from mesh.commands.labels import format_entries
+from mesh.commands.options import DIRECTORY
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.progress import progress_bar
+from mesh.commands.running import run_interruptible
+from mesh.commands.unpublished import office_command, report_unpublished
+from mesh.core.enrolment import parse_bootstrap_bundle
+from mesh.core.kinds import Role
+from mesh.errors import LocalError, PeerError, TapmeshError
+from mesh.limits import ENROLMENT_BYTES_MAX
+from mesh.shell.identity.keys import Identity, load_identity, read_device_certificates
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.service.bootstrap_import import submit_bootstrap
+from mesh.shell.service.entry_loader import LoadResult, load_entries
+from mesh.shell.storage.bootstrap import import_bootstrap
+from mesh.shell.storage.damage import MARKER_SUFFIX
+from mesh.shell.storage.quarantine import QUARANTINED_NAME
+from mesh.shell.storage.read_only import STORE_FILES
+from mesh.shell.storage.salvage import LEDGER_FILE, is_database
+from mesh.shell.system.files import read_file
+from mesh.shell.system.garbage_collector import share_heap_between_threads
+from mesh.shell.system.lock import StoreInUse
+
+
+@click.command("load")
+@click.argument("starter", metavar="SOURCE", type=click.Path(path_type=Path, readable=False))
+@click.option(
+    "--dir", "directory", type=DIRECTORY, required=True, help="Receiving device's directory, or the event directory."
+)
+def load_command(starter: Path, directory: Path) -> None:
+    """Import the entries in SOURCE: a device's directory, a ledger backup or a bootstrap bundle.
+
+    Every new entry is verified. SOURCE is never changed, and needs no keys. A running device keeps selling, and passes
+    the entries on to its peers. If the command is interrupted, repeat it.
+
+    A revoked device's entries stay untrusted until a manager moves its cutoff, so load those at the office. A bundle
+    comes from 'tapmesh venue starter', and contains current limits, revocations and device certificates.
+    """
+    with exit_on_error():
+        receiver = load_identity(_device_directory(directory))
+        if os.path.isdir(starter) or is_database(starter):  # noqa: PTH112 - `Path.is_dir` raises without permission
+            _load_files(_find_files(_device_directory(starter)), receiver)
+        elif entries := _load_bundle(starter, receiver):
+            echo(f"Imported {format_entries(entries, 'new')}.")
+        else:
+            echo("Nothing new: this device is up to date.")
+
+
+def _device_directory(path: Path) -> Path:
+    return path / MANAGER_DIRECTORY if os.path.isdir(path / MANAGER_DIRECTORY) else path  # noqa: PTH112
+
+
+def _load_bundle(path: Path, receiver: Identity) -> int:
+    data = read_file(path, bytes_max=ENROLMENT_BYTES_MAX, meaning="the bootstrap bundle or backup")
+    try:
+        batches = parse_bootstrap_bundle(data)
+    except PeerError as error:
+        raise PeerError(
+            f"{path} is not a device's directory, a ledger backup or a bootstrap bundle ({error}). Nothing was changed"
+        ) from error
+    try:
+        return import_bootstrap(receiver, batches)
+    except StoreInUse:
+        return submit_bootstrap(receiver.directory, data)
+
+
+def _find_files(source: Path) -> list[Path]:
+    """Return the source's files with entries. They include a store that is known to have existed, but is missing."""
+    if not source.is_dir():
+        return [source]
+    try:
+        names = {path.name.removesuffix("-wal").removesuffix(MARKER_SUFFIX) for path in source.iterdir()}
+    except OSError as error:
+        raise LocalError(f"cannot read {source}: {error.strerror}. Load a copy that this user can read") from error
+    found = sorted(name for name in names if name in {*STORE_FILES, LEDGER_FILE} or QUARANTINED_NAME.fullmatch(name))
+    if not found:
+        raise LocalError(
+            f"{source} has no {', '.join(STORE_FILES)} or {LEDGER_FILE}; nothing was changed. Pass a device's "
+            "directory, or a file from 'tapmesh settlement backup'"
+        )
+    with suppress(TapmeshError):  # The source needs no certificate.
+        if LEDGER_FILE not in found and Role.SETTLEMENT in read_device_certificates(source)[1].roles:
+            echo(f"{source} has no ledger file. For one on PostgreSQL, load a file from 'tapmesh settlement backup'.")
+    return [source / name for name in found]
+
+
+def _load_files(files: list[Path], receiver: Identity) -> None:
+    if receiver.certificate.roles == {Role.SETTLEMENT}:
+        raise LocalError(
+            "a ledger accepts entries only by upload; nothing was changed. Pass a gateway's directory or the office's "
+            "event directory with --dir, and the entries reach the ledger from there"
+        )
+    directory = receiver.directory.resolve()
+    files = [path for path in files if path.resolve() not in {directory / name for name in STORE_FILES}]
+    share_heap_between_threads()
+    with progress_bar("Loading entries") as update:
+        result = run_interruptible(partial(load_entries, files, directory, receiver.root, update))
+    venue = directory.parent if directory.name == MANAGER_DIRECTORY and is_venue(directory.parent) else None
+    echo(f"Imported {format_entries(result.new, 'new')}." if result.new else "Nothing new was imported.")
+    echo_lines(_cutoff_advice(result, venue))
+    if result.new and venue is not None:
+        report_unpublished(venue, subject="entries")
+    if failures := list(_failures(result)):
+        raise PeerError(f"not everything was loaded. {'. '.join(failures)}. Keep the source, which was not changed")
+
+
+def _cutoff_advice(result: LoadResult, venue: Path | None) -> Iterator[str]:
+    for device, count in result.untrusted.items():
+        words = ("venue", "revoke", device.fingerprint, "--cut", "held")
+        yield f"{device.name!r} is revoked, and has {format_entries(count, 'untrusted')} after its cutoff."
+        if venue is None:
+            yield "  Load the same source at the office: peers accept only a limited amount of untrusted entries."
+        command = f"tapmesh {' '.join(words)}" if venue is None else office_command(venue, *words)
+        yield "  If it was stolen, see 'tapmesh venue revoke --help' to choose a cutoff before the theft."
+        yield f"  Otherwise make them count, at the office: {command}"
+
+
+def _failures(result: LoadResult) -> Iterator[str]:
+    yield from sorted(result.problems)
+    for device, count in result.invalid.items():
+        yield (
+            f"{device.name!r} has {format_entries(count, 'damaged or forged')}; later entries of the same log reach "
+            "the ledger only with an intact copy"
+        )
+    for device, count in result.refused.items():
+        cause = "it is over its quota, or a log has too many gaps or forks"
+        yield f"{device.name!r} has {format_entries(count, 'refused')}: {cause}"
