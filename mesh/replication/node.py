@@ -219,6 +219,16 @@ class Node:
             return 0
         return self.frontier.missing_entries(log_id, head.seq)
 
+    def would_store(self, log_id: bytes, head: Position) -> bool:
+        """Return False if a quota or a quarantine makes it pointless to fetch a log up to `head`."""
+        is_overflow = self._ingester.overflows(log_id, head.seq) and not self._ingester.is_below_cutoff(log_id)
+        return not (is_overflow or self._admission.would_refuse(log_id, head))
+
+    @property
+    def backlog_monitor(self) -> BacklogMonitor:
+        """The source of :meth:`backlog`, for downloads that do not use a link."""
+        return self._backlog
+
     @property
     def quotas(self) -> Quotas:
         return self._admission.quotas
