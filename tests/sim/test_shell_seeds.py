@@ -1,7 +1,7 @@
 """Seeds of the shell simulator violate no invariant and are reproducible across processes.
 
-`python -m mesh.testing.shell SEED` replays a seed with its trace. After an intended change in behaviour, copy the new
-hashes from the failing tests into shell_golden.json.
+`python -m mesh.testing.shell SEED` replays a seed with its trace. After an intended change in behaviour, record the
+new hashes with `python -m tests.sim.golden`.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import pytest
 
 from mesh.testing.shell.invariants import DURABLE_BEFORE_VISIBLE
 from mesh.testing.shell.run import InvariantError, run_shell
+from reader.wristbands.authorisation import TapRefusal
 from tests.support.tiers import first_is_quick
 
 GOLDEN: Final[dict[str, str]] = json.loads(Path(__file__).with_name("shell_golden.json").read_text(encoding="utf-8"))
@@ -30,6 +31,14 @@ def test_shell_seed_violates_no_invariant(seed: int) -> None:
     outcome = run_shell(seed)
     assert outcome.approvals > 0 and outcome.durability_checks > 0
     assert outcome.trace_hash == GOLDEN.get(str(seed), outcome.trace_hash)
+
+
+@pytest.mark.full
+def test_rewording_a_decline_keeps_the_trace_hash(monkeypatch):
+    reworded = []
+    monkeypatch.setattr(TapRefusal, "staff", property(lambda decline: reworded.append(decline) or "Reworded."))
+    assert run_shell(1).trace_hash == GOLDEN["1"]
+    assert reworded
 
 
 def test_disk_that_ignores_syncs_violates_durability() -> None:

@@ -123,12 +123,14 @@ class CheckoutHardware:
         if isinstance(screen, Green):
             self._before_approval(screen)
         event, fields = screens.fields(screen)
-        self._machine.note(f"shows {event}", json.dumps([fields, dict(stages_ms)]).encode())
+        wording = {"reason"} if event == "refused" else {"staff", "attendee", "detail"}
+        facts = {name: value for name, value in fields.items() if name not in wording}
+        self._machine.note(f"shows {event}", json.dumps([facts, dict(stages_ms)]).encode())
         self.screens.append(screen)
         self._changed.set()
 
     def show_foreign_tag(self, reason: str) -> None:
-        self._machine.note(f"rejects the chip: {reason}")
+        self._machine.note("rejects the chip", detail=reason)
 
     # -- Antenna ---------------------------------------------------------------------------------------------------
 

@@ -84,7 +84,7 @@ class ShellHost:
     def command(self, command: Command) -> None:
         """Enter a staff command. It is dropped if the device is down."""
         if self._commands is not None and self.machine.is_on:
-            self.machine.note(f"staff: {command}")
+            self.machine.note(f"staff enter {type(command).__name__}", detail=str(command))
             self._commands.send_nowait(command)
 
     def all_screens(self) -> list[Screen]:

@@ -141,7 +141,7 @@ class MonitoredLinks:
         self._inner.serve(effect)
 
     def close(self, link: int, reason: str, *, blame_peer: bool) -> None:
-        self._monitor.machine.note(f"closes link {link}: {reason}")
+        self._monitor.machine.note(f"closes link {link}", detail=reason)
         require(not blame_peer, "no honest device is blamed", f"{self._monitor.machine.name} closes a link: {reason}")
         self._inner.close(link, reason, blame_peer=blame_peer)
 

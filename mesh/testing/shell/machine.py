@@ -104,8 +104,8 @@ class SimMachine:
     def _derive_seed(self, seed: int, label: str) -> int:
         return random.Random(f"{seed}/{self.name}/{label}").getrandbits(32)
 
-    def note(self, event: str, data: bytes = b"") -> None:
-        self._trace.note(round(trio.current_time() * 1_000_000), self.name, event, data)
+    def note(self, event: str, data: bytes = b"", *, detail: str = "") -> None:
+        self._trace.note(round(trio.current_time() * 1_000_000), self.name, event, data, detail=detail)
 
     # -- Power -----------------------------------------------------------------------------------------------------
 

@@ -187,8 +187,8 @@ class SimPeerManager:
         decision = process.link_policy.admit(end.number, connection, self.overlay, self._world.clock.now)
         if isinstance(decision, Refused):
             network.stats.refused += 1
-            note = f"refuses {end.peer.name}: {decision.reason or 'banned'}"
-            self._world.trace.note(self._world.clock.now_us, self._device.name, note)
+            event, reason = f"refuses {end.peer.name}", decision.reason or "banned"
+            self._world.trace.note(self._world.clock.now_us, self._device.name, event, detail=reason)
             if decision.reason is not None:
                 end.handler = _Handshake(bye=encode_message(Bye(decision.reason)))
                 network.pump(end)

@@ -328,7 +328,7 @@ class World:
 
     def on_peer_blamed(self, device: str, peer: str, reason: str) -> None:
         self.truth.blamed.append((device, peer, reason))
-        self.trace.note(self.clock.now_us, device, f"blames {peer}: {reason}")
+        self.trace.note(self.clock.now_us, device, f"blames {peer}", detail=reason)
 
     def notify_peer_manager(self, device: str, event: overlay_events.Event) -> None:
         peer_manager = self.devices[device].peer_manager

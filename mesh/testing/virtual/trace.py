@@ -21,15 +21,19 @@ class Trace:
         self._digest = hashlib.blake2b(digest_size=16)
         self._on_line = on_line
 
-    def note(self, now_us: int, actor: str, event: str, data: bytes = b"") -> None:
-        """Record an event, with the bytes that it concerns."""
+    def note(self, now_us: int, actor: str, event: str, data: bytes = b"", *, detail: str = "") -> None:
+        """Record an event, with the bytes that it concerns.
+
+        The product's wording belongs in `detail`, which is printed but not hashed.
+        """
         text = f"{actor}\x1f{event}".encode()
         self._digest.update(_HEAD.pack(now_us, len(text), len(data)))
         self._digest.update(text)
         self._digest.update(data)
         if self._on_line is not None:
             fingerprint = hashlib.sha256(data).hexdigest()[:12] if data else ""
-            self._on_line(f"{now_us / 1e6:12.6f}  {actor:<12} {event} {fingerprint}".rstrip())
+            description = f"{event}: {detail}" if detail else event
+            self._on_line(f"{now_us / 1e6:12.6f}  {actor:<12} {description} {fingerprint}".rstrip())
 
     @property
     def hash(self) -> str:
