@@ -27,6 +27,8 @@ FRAME_BYTES_MAX: Final = 1024 * 1024
 """Excludes the 4-byte length prefix."""
 HELLO_FRAME_BYTES_MAX: Final = 1024
 """The frame limit until the peer's hello is accepted."""
+REVOCATION_FRAME_BYTES_MAX: Final = ENTRY_BODY_BYTES_MAX + 16
+"""The same on an extended link, where a revocation may arrive instead of the hello."""
 BATCH_ENTRIES_MAX: Final = 512
 BATCH_BYTES_MAX: Final = 256 * 1024
 """A batch ends at whichever limit it reaches first. A single entry always fits."""
@@ -289,6 +291,16 @@ VENUE_NAME_CHARS_MAX: Final = 64
 DISCOVERED_NAMES_MAX: Final = 1024
 """Tracked mDNS service instances."""
 PEER_ADDRESSES_MAX: Final = 8
+CONTACT_ADDRESSES_MAX: Final = 4
+DIAL_ADDRESSES_MAX: Final = 16
+"""The addresses tried in one dial, from all sources."""
+CONFIRMED_CONTACTS_MAX: Final = 256
+"""The devices whose addresses are saved."""
+SHARED_CONTACTS_MAX: Final = 32
+"""Contacts in one message, and contacts kept from one peer."""
+SHARING_PEERS_MAX: Final = 16
+"""The peers whose shared contacts are kept."""
+PEER_CACHE_BYTES_MAX: Final = 64 * 1024
 ANNOUNCED_AGAIN_S_MIN: Final = 10.0
 ANNOUNCED_AGAIN_S_MAX: Final = 60.0
 """Range of the mDNS announcement interval, before 25% jitter. Repeats let networks that merge later find each other."""
