@@ -73,5 +73,5 @@ def plan_gateway(options: ProgramOptions, roles: Collection[Role], ledger_listen
     upstreams = plan_upstreams(options.upstreams, roles, None, mdns=options.mdns and options.network)
     if upstreams.source is not LedgerSource.OWN:
         return GatewayPlan(upstreams, None, has_default_port=False)
-    host = options.settings(zone_bound=False).listen.host if options.network else LOOPBACK
+    host = options.settings().listen.host if options.network else LOOPBACK
     return GatewayPlan(upstreams, ledger_listen or Endpoint(host, LEDGER_PORT), has_default_port=ledger_listen is None)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NoReturn
@@ -17,7 +17,6 @@ import trio
 
 from gateway.office.confirmations import ListConfirmations, list_versions
 from gateway.office.progress import describe_failure
-from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
@@ -39,8 +38,8 @@ COMPARE_S: Final = 2.0
 REPUBLISH_S: Final = 60.0
 RESUME_S: Final = 0.7
 """A command opens the manager several times in a row. The sync resumes once it has been free for this long."""
-ZONE_VISIT_S: Final = 12.0
-"""Longer than the ban and the backoff that follow dialling a device from another zone."""
+RECOVER_S: Final = 12.0
+"""The interval at which the registry takes over what other offices enrolled or revoked."""
 RETRY_S: Final = 5.0
 ROUND_S_MAX: Final = 600.0
 _SAVE_S: Final = 30.0
@@ -59,7 +58,7 @@ class BackgroundSync:
         self.confirmations = ListConfirmations(self._directory)
         self._saved_at = self._republish_at = 0.0
         self._published: object = None
-        self._zones_seen: dict[str, str] = {}
+        self._discovered: set[str] = set()
         self._is_paused = self._has_started = False
         self._round_wanted: threading.Event | None = None
         with suppress(OSError):
@@ -116,7 +115,7 @@ class BackgroundSync:
                 device.node.zone = "" if config is None else config.zones[0]
                 network = Network(device, self._settings)
                 await nursery.start(network.run)
-                nursery.start_soon(self._visit_zones, device, network)
+                nursery.start_soon(self._keep_publishing, device, network)
                 nursery.start_soon(self._serve_status, device)
                 nursery.start_soon(self._keep_observing, device)
                 while not (self._is_paused or is_awaited(self._directory)):  # noqa: ASYNC110  # Another process asks.
@@ -155,43 +154,28 @@ class BackgroundSync:
             with suppress(OSError):
                 replace_advisory_file(self._directory / SYNCED_FILE, b"")
 
-    async def _visit_zones(self, device: Device, network: Network) -> NoReturn:
-        """Publish to every device when there is something new. Otherwise follow a gateway, or the zones in turn."""
-        move_at = trio.current_time() + ZONE_VISIT_S
+    async def _keep_publishing(self, device: Device, network: Network) -> NoReturn:
+        """Publish to every device when there is something new."""
+        recover_at = trio.current_time() + RECOVER_S
         while True:
             if self._round_wanted is not None or self._published != _own_heads(device) or self._has_latecomers(device):
                 await self._publish(device, network)
-            elif trio.current_time() >= move_at:
+            elif trio.current_time() >= recover_at:
                 peers = device.node.status(trio.current_time()).peers
                 recover_registry(self._venue, device, has_synced=any(peer.in_step for peer in peers))
-                linked = [peer.peer for peer in peers]
-                zone = self._next_zone(device, linked)
-                if zone != device.node.zone and not self._should_stay(device, linked):
-                    await network.move(zone)
-                move_at = trio.current_time() + ZONE_VISIT_S
-            network.on_found = lambda peer: self._zones_seen.update({peer.node: peer.zone})
+                recover_at = trio.current_time() + RECOVER_S
+            network.on_found = lambda peer: self._discovered.add(peer.node)
             await trio.sleep(POLL_S)
-
-    def _should_stay(self, device: Device, linked: list[DeviceCertificate]) -> bool:
-        """A gateway relays every zone that it discovers, but a device given by its address may be unknown to it."""
-        if not any(Role.GATEWAY in peer.roles for peer in linked):
-            return False
-        return len(linked) >= len(self._settings.peers) or device.node.backlog(trio.current_time()) is not None
 
     def _has_latecomers(self, device: Device) -> bool:
         """Return True, at intervals, if a bar on this network has not confirmed the lists."""
         if time.monotonic() < self._republish_at:
             return False
         self._republish_at = time.monotonic() + REPUBLISH_S
-        bars = (one for one in device.devices.all() if one.roles & SELLING and one.node in self._zones_seen)
+        bars = (one for one in device.devices.all() if one.roles & SELLING and one.node in self._discovered)
         trusted = (bar for bar in bars if bar.serial not in device.trust.revocations)
         versions = list_versions(device.views)
         return any(self.confirmations.lacking(bar, versions) for bar in trusted)
-
-    def _next_zone(self, device: Device, linked: Sequence[DeviceCertificate] = ()) -> str:
-        config, nodes = device.venue.document(), [peer.node for peer in linked]
-        zones = () if config is None else config.zones
-        return next_zone(device.node.zone, zones, self._zones_seen, nodes, addresses=len(self._settings.peers))
 
     async def _publish(self, device: Device, network: Network) -> None:
         heads, wanted = _own_heads(device), self._round_wanted
@@ -202,29 +186,14 @@ class BackgroundSync:
             self.confirmations.record(device, publishing.reached.values())
         self._republish_at = time.monotonic() + REPUBLISH_S
         recover_registry(self._venue, device, has_synced=publishing.was_in_sync)
-        self._zones_seen = {node: peer.zone for node, peer in publishing.discovered.items()}
+        self._discovered = set(publishing.discovered)
         self._published, self.reached = heads, tuple(sorted(one.name for one in publishing.reached.values()))
-        if network.settings != self._settings or not network.links:
+        if network.settings != self._settings:
             network.settings = self._settings
-            await network.move(self._next_zone(device))
+            await network.move(device.node.zone)
         if wanted is not None:
             self._round_wanted = None
             wanted.set()
-
-
-def next_zone(
-    current: str, configured: Iterable[str], announced: Mapping[str, str], linked: Iterable[str], *, addresses: int
-) -> str:
-    """Return the next zone that may have devices. `announced` gives the zone of each discovered node.
-
-    A device given by its address announces no zone, so all zones are searched unless each such device is linked.
-    """
-    zones, unannounced = set(announced.values()), sum(node not in announced for node in linked)
-    if unannounced < addresses:
-        zones.update(configured)
-    elif unannounced:
-        zones.add(current)
-    return min((zone for zone in zones if zone > current), default=min(zones, default=current))
 
 
 def _own_heads(device: Device) -> object:

@@ -1,7 +1,7 @@
 """Zones: areas of a venue whose devices can reach each other directly, such as bars behind one access point.
 
-A link between zones needs a courier or gateway at one end. Roles come from certificates, but any enrolled device can
-claim any zone, so zones organise traffic and are not a security boundary.
+Zones are a preference: any two devices may link, and most links stay within a zone. Any enrolled device can claim any
+zone, so they are not a security boundary. Only earlier releases, and devices with `separate_zones`, refuse other zones.
 
 Zone names may use any script. Devices exchange an ASCII form, because earlier versions reject anything else.
 """
@@ -17,7 +17,7 @@ from mesh.core.kinds import Role
 from mesh.limits import ZONE_CHARS_MAX
 
 ACROSS_ZONES: Final = frozenset({Role.COURIER, Role.GATEWAY})
-"""The roles that link zones."""
+"""The roles that even a device with separate zones admits from any zone."""
 
 
 _DIGITS: Final = 6
@@ -42,7 +42,7 @@ def plain_zone(name: str) -> str:
 
 
 def accepts_zone(own_zone: str, own_roles: frozenset[Role], peer_zone: str, peer_roles: frozenset[Role]) -> bool:
-    """Return True if the two nodes may link. The result is the same at both ends.
+    """Return True if the two nodes may link although zones are kept separate.
 
     >>> accepts_zone("north", frozenset({Role.READER}), "south", frozenset({Role.READER}))
     False

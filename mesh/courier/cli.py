@@ -1,7 +1,7 @@
 """`tapmesh courier`: run a device that is carried between zones to replicate their logs.
 
-A courier is in one zone at a time. It synchronises with the devices there and reports when it has caught up with each.
-The person who carries it then walks to the next zone and types `walk ZONE`.
+A courier synchronises with the devices that it can reach, and reports when it has caught up with each. In a rehearsal
+on one network, with `--separate-zones`, typing `walk ZONE` stands for carrying it to another zone.
 """
 
 from __future__ import annotations
@@ -32,12 +32,16 @@ def courier() -> None:
 @courier.command()
 @device_options
 def run(options: ProgramOptions) -> None:
-    """Run the courier in DIR until it is stopped. Commands on standard input: walk ZONE, status, quit."""
+    """Run the courier in DIR until it is stopped. Commands on standard input: walk ZONE, status, quit.
+
+    It syncs with the devices that it can reach, in any zone. To rehearse on one network, start it and the readers with
+    --separate-zones.
+    """
     with exit_on_error():
-        run_program(replace(options, program="courier"), _command_loop, role=Role.COURIER, zone_bound=True)
+        run_program(replace(options, program="courier"), _command_loop, role=Role.COURIER)
 
 
-PREFLIGHT: Final = Preflight(run, partial(check_device_program, role=Role.COURIER, zone_bound=True))
+PREFLIGHT: Final = Preflight(run, partial(check_device_program, role=Role.COURIER))
 
 
 @courier.command("poster")

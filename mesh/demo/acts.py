@@ -23,6 +23,8 @@ from mesh.web.qr import qr_text
 
 READERS: Final = ("Till", "Bar A", "Bar B", "Bar C", "Bar D")
 LOOPBACK_OPTIONS: Final = ("--interface", LOOPBACK, "--json", "--until-eof")
+SEPARATE_ZONES: Final = "--separate-zones"
+"""All programs of the demo share one network, on which the zones would otherwise sync without a courier."""
 _PHONE_SYNCED: Final = event("carried")
 SLOW_BLOCK_MS: Final = 400
 """Slows a wristband write enough to kill the reader in the middle of it."""
@@ -90,7 +92,15 @@ class CloneDemo:
     async def start_courier(self) -> ChildProcess:
         """Start the courier in the north, and wait until it has that zone's logs."""
         courier = await self.children.start(
-            "Courier", "courier", "run", "--dir", str(self.event.courier), "--zone", NORTH, *LOOPBACK_OPTIONS
+            "Courier",
+            "courier",
+            "run",
+            "--dir",
+            str(self.event.courier),
+            "--zone",
+            NORTH,
+            SEPARATE_ZONES,
+            *LOOPBACK_OPTIONS,
         )
         await self._wait_until_synced(courier, self.event.readers_in(NORTH), 0)
         return courier
@@ -108,7 +118,7 @@ class CloneDemo:
         return await self.children.start("Gateway", "gateway", "run", *options, *self._network_options())
 
     async def _start_reader(self, site: DemoReader) -> None:
-        options = ("--dir", str(site.directory), "--zone", site.zone, "--device", site.antenna)
+        options = ("--dir", str(site.directory), "--zone", site.zone, SEPARATE_ZONES, "--device", site.antenna)
         child = await self.children.start(site.name, "reader", "run", *options, *self._network_options())
         self.readers[site.name] = child
         await child.expect(event("ready"), "it is ready")

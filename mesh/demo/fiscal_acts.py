@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import trio
 
-from mesh.demo.acts import LOOPBACK_OPTIONS
+from mesh.demo.acts import LOOPBACK_OPTIONS, SEPARATE_ZONES
 from mesh.demo.event import LOOPBACK, format_money
 from mesh.demo.fiscal_event import FIELD, REGISTERS, VILLAGE, VOUCHER_MINOR, FiscalEvent, set_up, set_up_company
 from mesh.demo.fiscal_printer import DemoPrinter
@@ -141,7 +141,7 @@ class FiscalDemo:
             self.warned.add(name)
             await self._sell(name)
         self.stage.narrate("The registers have warned their staff of the deadline, and are still selling.")
-        await self._start("Courier", "courier", "run", "--zone", FIELD, *LOOPBACK_OPTIONS)
+        await self._start("Courier", "courier", "run", "--zone", FIELD, SEPARATE_ZONES, *LOOPBACK_OPTIONS)
         for name in survivors:
             await self.others["Courier"].expect(event("in_step", peer=name), f"it is in sync with {name}")
         self.stage.narrate(f"The courier takes every log, including {BURNT_BAR}'s, to the village, which is online.")
@@ -218,7 +218,9 @@ class FiscalDemo:
 
     async def _start_register(self, name: str) -> None:
         printer = ("--printer", self._printer.address) if name == PRINTING_BAR else ()
-        await self._start(name, "reader", "run", "--zone", FIELD, "--device", "none", *printer, *LOOPBACK_OPTIONS)
+        await self._start(
+            name, "reader", "run", "--zone", FIELD, SEPARATE_ZONES, "--device", "none", *printer, *LOOPBACK_OPTIONS
+        )
         await self.registers[name].send_line("float 100")
 
     async def _start_gateway(self, name: str, zone: str) -> None:

@@ -73,7 +73,8 @@ class DigestExchange:
 
     def link_slow(self, link: int, now: float) -> None:
         """Compare rarely for as long as the link is reported slow."""
-        self._links[link].slow_until = now + LINK_SILENCE_S_MAX
+        if link in self._links:  # Our hello may still be waiting for the peer's.
+            self._links[link].slow_until = now + LINK_SILENCE_S_MAX
 
     def on_hello(self, link: int) -> None:
         self._catching_up.add(link)

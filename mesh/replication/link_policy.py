@@ -13,21 +13,22 @@ Neither a ban nor the overlay's capacity applies to a revoked peer, so that the 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Container
+from collections.abc import Container
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.zone import ACROSS_ZONES
 from mesh.limits import CROSSING_S, LINKS_MAX, REFUSED_PEER_S
-from mesh.replication.node import Node
+from mesh.replication.node import WRONG_ZONE, Node
 from mesh.replication.overlay import ENOUGH_LINKS, LINKS_WANTED, NEWER_LINK, TAKE_TURNS, Overlay
 from mesh.replication.overlay_events import Drop, LinkClosed, LinkOpened
-from mesh.replication.overlay_gateway import GatewayOverlay, entries_by_node
+from mesh.replication.overlay_polling import PollingOverlay
 from mesh.replication.overlay_state import Jitter
 
+BRIDGING_ROLES: Final = ACROSS_ZONES | {Role.MANAGER}
+"""The roles that keep links into every zone, and that no peer refuses for lack of capacity."""
 OTHER_INSTANCE: Final = f"{NEWER_LINK}, from another process"
 """Close reason for a link that another process with the same certificate replaces."""
 
@@ -43,10 +44,7 @@ def create_overlay(
     wanted: int = LINKS_WANTED,
 ) -> Overlay:
     """Return the peer selection for a device's roles, for one stay in the node's current zone."""
-    overlay: Callable[..., Overlay] = Overlay
-    if Role.GATEWAY in own.roles and not node.zone_bound:
-        overlay = partial(GatewayOverlay, count_entries=partial(entries_by_node, node.frontier))
-    return overlay(
+    return PollingOverlay(
         own.node,
         node.zone,
         jitter,
@@ -54,8 +52,11 @@ def create_overlay(
         bridges=_bridges_zones(own) and not node.zone_bound,
         static_peers=static_peers,
         wanted=wanted,
-        is_transient=node.zone_bound and Role.COURIER in own.roles,
+        is_transient=Role.COURIER in own.roles,
         discovers=discovers,
+        is_gateway=Role.GATEWAY in own.roles,
+        zone_bound=node.zone_bound,
+        heard_at=node.heard_at,
     )
 
 
@@ -132,7 +133,7 @@ class LinkPolicy:
     def on_closed(self, link: int, reason: str, now: float) -> LinkClosed:
         """Forget a link, and return the event for the overlay. `reason` may quote the peer's `Bye`."""
         peer = self._links.pop(link).connection.peer
-        return LinkClosed(link, self._is_banned(peer, now), wait_turn=TAKE_TURNS in reason)
+        return LinkClosed(link, self._is_banned(peer, now), TAKE_TURNS in reason, WRONG_ZONE in reason)
 
     def link_to(self, peer: DeviceCertificate) -> int | None:
         """Return the number of the link to a peer, ignoring links that are closing."""
@@ -150,4 +151,4 @@ class LinkPolicy:
 
 
 def _bridges_zones(certificate: DeviceCertificate) -> bool:
-    return bool(certificate.roles & ACROSS_ZONES)
+    return bool(certificate.roles & BRIDGING_ROLES)

@@ -54,6 +54,8 @@ KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""
 TIMED_OUT: Final = "nothing heard for too long"
 ZONE_CHANGED: Final = "this device was carried to another zone"
+WRONG_ZONE: Final = "only from couriers and gateways"
+"""The end of the reason with which another zone is refused, also by earlier releases."""
 PEER_SAID: Final = "the peer said: "
 """The prefix of a close reason that the peer sent."""
 
@@ -64,10 +66,6 @@ class UnsolicitedBatch(PeerError):
 
 class UnknownGenesis(PeerError):
     """The peer sent the middle of an unknown log. Without its genesis, the author cannot be verified."""
-
-
-class WrongZone(PeerError):
-    """The peer is in another zone, and neither end is a courier or gateway."""
 
 
 class TooManyWants(PeerError):
@@ -93,7 +91,9 @@ class Node:
         self._root = root
         self.zone = zone
         self.zone_bound = False
-        """Disables the courier role's zone bridging: a courier on foot is in one zone at a time."""
+        """True if zones are kept separate: peers of other zones are refused, except couriers and gateways."""
+        self.heard_at: dict[str, float] = {}
+        """By node name: when a link last delivered a new entry of that author."""
         self._links: dict[int, PeerState] = {}
         self._fetches = FetchScheduler(self._needs_no_request, self.frontier.missing_entries)
         self._backlog = BacklogMonitor(self._fetchable_entries, self.revocations)
@@ -287,17 +287,22 @@ class Node:
         effects.append(events.Close(link_id, reason, blame_peer))
 
     def _link_up(self, link_id: int, peer: DeviceCertificate, now: float, effects: list[Effect]) -> None:
-        session, digest = Session(self._root.venue_id), self.frontier.main_digest()
-        self._durability.link_up(link_id, digest)
-        self._links[link_id] = PeerState(peer, session, now, now)
+        self._links[link_id] = PeerState(peer, Session(self._root.venue_id), now, now)
         self._timer_at = min(self._timer_at, now + KEEPALIVE_S)
-        self._anti_entropy.link_up(link_id, digest, leads=self._identity.serial <= peer.serial)
         if peer.serial in self.revocations:
             self._drop(link_id, _revoked_reason(peer), effects)
-        else:
-            effects.append(
-                Send(link_id, session.hello(plain_zone(self.zone), digest, self.frontier.quarantine_digest()))
-            )
+        elif not self._adopts_zone_of(peer):
+            self._send_hello(link_id, plain_zone(self.zone), effects)
+
+    def _adopts_zone_of(self, peer: DeviceCertificate) -> bool:
+        """The office answers a device's hello with the same zone, so that those that refuse other zones admit it."""
+        return self._identity.roles == {Role.MANAGER} and peer.roles != {Role.MANAGER}
+
+    def _send_hello(self, link_id: int, zone: str, effects: list[Effect]) -> None:
+        link, digest = self._links[link_id], self.frontier.main_digest()
+        self._durability.link_up(link_id, digest)
+        self._anti_entropy.link_up(link_id, digest, leads=self._identity.serial <= link.peer.serial)
+        effects.append(Send(link_id, link.session.hello(zone, digest, self.frontier.quarantine_digest())))
 
     def _link_slow(self, link_id: int, now: float) -> None:
         if link_id in self._links:
@@ -350,15 +355,8 @@ class Node:
         match message:
             case messages.BatchMessage():
                 self._on_batch(link_id, link, message, now, effects)
-            case messages.Hello(_, zone, digest, _, quarantine_digest):
-                roles = self._identity.roles - {Role.COURIER} if self.zone_bound else self._identity.roles
-                if not accepts_zone(self.zone, roles, zone, link.peer.roles):
-                    raise WrongZone(f"a {self.zone!r} node takes zone {zone!r} only from couriers and gateways")
-                link.live, link.zone = True, zone
-                effects.append(events.PeerReady(link_id, link.peer))
-                self._progress.on_hello(link_id, now)
-                effects += self._durability.on_hello(link_id, link.peer, digest)
-                self._anti_entropy.on_hello(link_id, digest, quarantine_digest, now, effects)
+            case messages.Hello():
+                self._on_hello(link_id, link, message, now, effects)
             case messages.Digest(digest, quarantine_digest):
                 self._anti_entropy.on_digest(link_id, digest, quarantine_digest, now, effects)
             case messages.Buckets() | messages.BucketLogs() | messages.SummaryRequest() | messages.FrontierPart():
@@ -383,6 +381,21 @@ class Node:
             case messages.Bye(reason):
                 self._forget(link_id)
                 effects.append(events.Close(link_id, PEER_SAID + printable(reason), blame_peer=False))
+
+    def _on_hello(
+        self, link_id: int, link: PeerState, hello: messages.Hello, now: float, effects: list[Effect]
+    ) -> None:
+        if self.zone_bound and not accepts_zone(self.zone, frozenset(), hello.zone, link.peer.roles):
+            reason = f"a {self.zone!r} node takes zone {hello.zone!r} {WRONG_ZONE}"
+            self._drop(link_id, reason, effects, blame_peer=False)
+            return
+        if self._adopts_zone_of(link.peer):
+            self._send_hello(link_id, hello.zone, effects)
+        link.live, link.zone = True, hello.zone
+        effects.append(events.PeerReady(link_id, link.peer))
+        self._progress.on_hello(link_id, now)
+        effects += self._durability.on_hello(link_id, link.peer, hello.digest)
+        self._anti_entropy.on_hello(link_id, hello.digest, hello.quarantine_digest, now, effects)
 
     def _on_want(self, link_id: int, link: PeerState, want: messages.Want, effects: list[Effect]) -> None:
         log = self.frontier.logs.get(want.log_id)
@@ -458,6 +471,8 @@ class Node:
         is_new = any(isinstance(effect, events.Accepted | events.ReadBack) for effect in effects[before:])
         self._fetches.on_batch(link_id, log_id, now, batch)
         stored = sum(len(effect.run.ids) for effect in effects[before:] if isinstance(effect, events.Accepted))
+        if stored:
+            self.heard_at[genesis.certificate.node] = now
         self._backlog.on_delivered(link.peer.serial, stored, now)
         self._plumtree.on_batch(link_id, batch, message.hops, now, effects, is_new=is_new)
 

@@ -7,11 +7,11 @@ failure of a third of its nodes. The rules, in order (docs/spec/overlay.md):
 * **Static peers** (`--peer`) are dialled whenever they are not connected.
 * **Own zone.** A device aims for `LINKS_WANTED` links, or all peers if there are fewer. Half must be outbound, so that
   inbound connections cannot eclipse it.
-* **Other zones.** A *bridge* (courier or gateway) aims for `LINKS_ACROSS_WANTED` links into each discovered zone.
-* **Isolation.** A device that reaches no peer (Wi-Fi client isolation) dials a gateway of any zone, and keeps that link
-  until it has a local one. :mod:`.overlay_gateway` is the gateway's side.
-* **Capacity.** Peers beyond twice the target are refused without blame. Bridges are exempt, because they are few and
-  bring new entries. So are undiscovered peers, which were configured statically and may have no alternative.
+* **Other zones.** A *bridge* (courier, gateway or office) aims for `LINKS_ACROSS_WANTED` links into each discovered
+  zone. Other devices share that work (:mod:`.overlay_zones`).
+* **Capacity.** Peers of the own zone beyond twice the target are refused without blame. Bridges are exempt, because
+  they are few and bring new entries. So are undiscovered peers, which were configured statically and may have no
+  alternative. A gateway admits everybody: under Wi-Fi client isolation it is the only peer that devices can reach.
 * **Backoff.** Failed dials back off exponentially, per candidate and per zone (:mod:`.overlay_state`). A peer that
   violated the protocol is not dialled for `REFUSED_PEER_S`.
 * **Rotation.** About once a minute an outbound link is replaced with a random one, make before break. This heals
@@ -25,7 +25,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import ClassVar, Final, TypeVar
+from typing import Final, TypeVar
 
 from mesh.core.zone import plain_zone
 from mesh.limits import DIALS_MAX, DISCOVERED_NAMES_MAX, LINKS_MAX, REFUSED_PEER_S
@@ -43,6 +43,10 @@ from mesh.replication.overlay_state import (
 
 LINKS_WANTED: Final = 4
 LINKS_ACROSS_WANTED: Final = 2
+DIALS_ACROSS_MAX: Final = 3
+"""Concurrent dials into other zones, except by bridges. Zones out of reach must not hold up the own zone's dials."""
+OTHER_ZONE_WAIT_S: Final = 600.0
+"""A peer that refuses this zone is not dialled again for this long, unless it announces a change."""
 TIE_BREAK_S: Final = 0.5
 """When two devices discover each other, the one with the larger name waits this long, to avoid a double link."""
 SLOW_DIAL_S: Final = 1.0
@@ -78,23 +82,26 @@ _Choice = TypeVar("_Choice")
 class Overlay:
     """The peer selection of the device named `node`. Create a new one when the device moves to another zone."""
 
-    is_gateway: ClassVar[bool] = False
-    """True if the device announces itself as a gateway, which isolated devices may dial."""
-
     node: str
     zone: str
     jitter: Jitter
     now: float
     bridges: bool = False
-    """True if the device links zones and is not currently bound to one."""
+    """True if the device keeps links into every zone."""
     static_peers: tuple[str, ...] = ()
     wanted: int = LINKS_WANTED
     is_transient: bool = False
     """True for a device that is only passing through, such as a courier. It skips the tie-break delay."""
     discovers: bool = True
     """False if discovery is disabled, so that all peers are configured statically."""
+    is_gateway: bool = False
+    """True if the device announces itself as a gateway, which devices without links prefer."""
+    zone_bound: bool = False
+    """True if the device dials no discovered peer of another zone."""
     _candidates: dict[str, DialCandidate] = field(default_factory=dict)
     """Discovered peers, by node name."""
+    _by_zone: dict[str, dict[str, DialCandidate]] = field(default_factory=dict)
+    """An index of `_candidates`."""
     _addresses: dict[str, DialCandidate] = field(default_factory=dict)
     """Static peers, by address."""
     _dialling: dict[str, DialCandidate] = field(default_factory=dict)
@@ -104,8 +111,6 @@ class Overlay:
     _settled_at: float = 0.0
     _replacement: str | None = None
     """The candidate being dialled for a rotation."""
-    _isolated_at: float = math.inf
-    """The time at which a device without links starts to dial gateways."""
 
     def __post_init__(self) -> None:
         self.zone = plain_zone(self.zone)
@@ -133,7 +138,7 @@ class Overlay:
             case overlay_events.CandidateFound(node, zone, is_gateway):
                 self._on_found(node, plain_zone(zone), now, is_gateway=is_gateway)
             case overlay_events.CandidateLost(node):
-                self._candidates.pop(node, None)
+                self._forget(node)
             case overlay_events.LinkOpened():
                 self._on_linked(event, now)
             case overlay_events.DialFailed(name, node):
@@ -150,7 +155,6 @@ class Overlay:
         if isinstance(event, overlay_events.LinkReady):
             self._on_ready(event.link, now, effects)
         self._drop_excess(effects)
-        self._handle_isolation(now, effects)
         for candidate in self._due_candidates(now):
             self._dial(candidate, now, effects)
         self._rotate(now, effects)
@@ -162,7 +166,6 @@ class Overlay:
         if not self._may_dial():
             return min(deadlines, default=math.inf)
         deadlines += [candidate.ready_at(RETRY_LACKING_S_MAX) for candidate in self._idle(self._addresses)]
-        deadlines += [max(self._isolated_at, gateway.ready_at(RETRY_LACKING_S_MAX)) for gateway in self._fallbacks()]
         slow = [candidate.dialled_at + SLOW_DIAL_S for candidate in self._dialling.values()]
         deadlines += [deadline for deadline in slow if deadline > self.now]
         for zone in self._zones_lacking():
@@ -171,7 +174,7 @@ class Overlay:
                 deadlines.append(due)
                 continue
             longest = self._pause_s_max(zone)
-            ready = [c.ready_at(longest) for c in self._idle(self._candidates) if c.zone == zone]
+            ready = [c.ready_at(longest) for c in self._options(zone)]
             if ready:
                 deadlines.append(min(ready))
         return min(deadlines, default=math.inf)
@@ -193,20 +196,26 @@ class Overlay:
     # -- Event handlers --------------------------------------------------------------------------------------------
 
     def _on_found(self, node: str, zone: str, now: float, *, is_gateway: bool) -> None:
-        known = self._candidates.get(node)
-        if known is not None:
-            known.zone, known.failures, known.pause_s, known.is_gateway = zone, 0, 0.0, is_gateway
-            return
-        if len(self._candidates) >= DISCOVERED_NAMES_MAX:
+        known = self._forget(node)
+        if (self.zone_bound and zone != self.zone) or len(self._candidates) >= DISCOVERED_NAMES_MAX:
             return
         delay_s = TIE_BREAK_S if node < self.node and not (self.bridges or self.is_transient) else 0.0
-        self._candidates[node] = DialCandidate(node, node, zone, is_gateway=is_gateway, not_before=now + delay_s)
-        if zone == self.zone or self.bridges:
-            # Dial the first peer quickly: a courier stays only for seconds. Later dials wait for more candidates.
-            spread = SPREAD_S if self.links_in(zone) else SPREAD_S / 4
-            backoff = self._zone_backoff(zone)
-            if backoff.next_at < now - SPREAD_S:  # A burst of discoveries must not keep postponing the dial.
-                backoff.next_at = now + self.jitter(0.0, spread)
+        candidate = known or DialCandidate(node, node, not_before=now + delay_s, found_at=now)
+        candidate.zone, candidate.is_gateway = zone, is_gateway
+        candidate.failures, candidate.pause_s, candidate.refuses_until = 0, 0.0, -math.inf
+        self._candidates[node] = self._by_zone.setdefault(zone, {})[node] = candidate
+        # Dial the first peer quickly: a courier stays only for seconds. Later dials wait for more candidates.
+        backoff = self._zone_backoff(zone)
+        if known is None and backoff.next_at < now - SPREAD_S:  # A burst of discoveries must not keep postponing it.
+            backoff.next_at = now + self.jitter(0.0, SPREAD_S if self.links_in(zone) else SPREAD_S / 4)
+
+    def _forget(self, node: str) -> DialCandidate | None:
+        candidate = self._candidates.pop(node, None)
+        if candidate is not None and candidate.zone is not None:
+            del self._by_zone[candidate.zone][node]
+            if not self._by_zone[candidate.zone]:
+                del self._by_zone[candidate.zone]
+        return candidate
 
     def _on_linked(self, event: overlay_events.LinkOpened, now: float) -> None:
         involved = self._involved(event.node, event.candidate)
@@ -243,6 +252,8 @@ class Overlay:
             candidate.linked_at = now
             if event.wait_turn:
                 candidate.not_before = now + TURN_WAIT_S * self.jitter(1.0, 2.0)
+            if event.wrong_zone:  # A static peer announces no change, so it is asked more often.
+                candidate.refuses_until = now + (RETRY_S_MAX if self._is_static(link) else OTHER_ZONE_WAIT_S)
             if event.blame_peer:
                 candidate.not_before = max(candidate.not_before, now + REFUSED_PEER_S)
         if not link.ready and link.candidate is not None:
@@ -282,34 +293,16 @@ class Overlay:
                 yield candidate
         for zone in self._zones_lacking():
             backoff = self._zone_backoff(zone)
-            if now < backoff.next_at or not self._may_dial():
+            if now < backoff.next_at or not self._may_dial() or not self._lacks(zone):
                 continue
             ready = self._ready(zone, now)
+            if not self._links and (backoff.misses or zone != self.zone):  # Perhaps client isolation.
+                ready = [candidate for candidate in ready if candidate.is_gateway] or ready
             fewest = min((candidate.failures for candidate in ready), default=0)
             ready = [candidate for candidate in ready if candidate.failures == fewest]
             if ready:
                 backoff.next_at = now + self.jitter(SPREAD_S / 4, SPREAD_S)
                 yield self._choose(self._not_recent(ready, now))
-
-    def _handle_isolation(self, now: float, effects: list[Effect]) -> None:
-        """Dial a gateway while there is no link, and release one of another zone once there is a local peer."""
-        if self.bridges or self.is_transient:
-            return
-        self._isolated_at = math.inf if self._links else min(self._isolated_at, now + SETTLE_S)
-        ready = [gateway for gateway in self._fallbacks() if gateway.ready_at(RETRY_LACKING_S_MAX) <= now]
-        if ready and now >= self._isolated_at and self._may_dial():
-            self._dial(self._choose(ready), now, effects)
-        if any(not link.bridges and now >= link.since + STABLE_LINK_S for link in self._links.values()):
-            for link_id, link in self._links.items():
-                is_fallback = link.candidate is not None and link.zone != self.zone and not self._is_static(link)
-                if is_fallback and link.bridges and link.in_sync and not link.leaving:
-                    self._drop(link_id, ROTATED, effects)
-
-    def _fallbacks(self) -> list[DialCandidate]:
-        """Return the gateways that a device without links may dial; it dials one at a time."""
-        if self._isolated_at == math.inf or any(candidate.is_gateway for candidate in self._dialling.values()):
-            return []
-        return [candidate for candidate in self._idle(self._candidates) if candidate.is_gateway]
 
     def _rotate(self, now: float, effects: list[Effect]) -> None:
         if now < self._rotate_at or self._replacement is not None:
@@ -322,8 +315,7 @@ class Overlay:
         if local_links > self.wanted and self._outbound_count() > self.wanted // 2:
             self._drop(self._choose(old), ENOUGH_LINKS, effects)
             return
-        known = sum(candidate.zone == self.zone for candidate in self._candidates.values())
-        if self.jitter(0.0, 1.0) * known > ROTATE_ZONE_SIZE:
+        if self.jitter(0.0, 1.0) * len(self._by_zone.get(self.zone, ())) > ROTATE_ZONE_SIZE:
             return  # One rotation in the zone every two seconds keeps the graph random.
         # Ignore failure counts: the peers beyond a partition are exactly the ones that failed.
         ready = self._not_recent(self._ready(self.zone, now), now)
@@ -349,12 +341,13 @@ class Overlay:
     # -- Queries ---------------------------------------------------------------------------------------------------
 
     def _zones_lacking(self) -> list[str]:
-        """Return the zones that need more links, least connected first."""
-        zones = {self.zone: None}
-        if self.bridges:
-            zones |= {c.zone: None for c in self._candidates.values() if c.zone is not None}
-        lacking = [zone for zone in zones if self._lacks(zone)]
-        return sorted(lacking, key=self.links_in)
+        """Return the zones that need more links: least connected first, and then those that have waited longest."""
+        lacking = [zone for zone in (self.zone, *self._other_zones()) if self._lacks(zone)]
+        return sorted(lacking, key=lambda zone: (self.links_in(zone), self._zone_backoff(zone).next_at))
+
+    def _other_zones(self) -> list[str]:
+        """Return the other zones into which this device keeps links."""
+        return [zone for zone in self._by_zone if zone != self.zone] if self.bridges else []
 
     def _lacks(self, zone: str) -> bool:
         dialling = sum(
@@ -362,8 +355,13 @@ class Overlay:
             for c in self._dialling.values()
         )
         expected = self.links_in(zone) + dialling
-        if zone != self.zone:
+        if zone != self.zone and self.bridges:
             return expected < LINKS_ACROSS_WANTED
+        if zone != self.zone:
+            across = sum(c.zone not in {None, self.zone} for c in self._dialling.values())
+            # A link to a bridge is not enough: the zones must stay joined when the laptop is switched off.
+            is_linked = any(link.zone == zone and not (link.bridges or link.leaving) for link in self._links.values())
+            return not is_linked and not dialling and across < DIALS_ACROSS_MAX
         lacks_outbound = self._outbound_count() + dialling < self.wanted // 2
         return expected < self.wanted or (lacks_outbound and len(self._counted()) + dialling < self.links_max)
 
@@ -374,15 +372,14 @@ class Overlay:
         )
 
     def _rotatable(self) -> list[int]:
-        """Return the links that rotation may close."""
+        return [link_id for link_id in self._replaceable() if self._links[link_id].zone == self.zone]
+
+    def _replaceable(self) -> list[int]:
+        """Return the links that this device chose, and may close in favour of others."""
         return [
             link_id
             for link_id, link in self._links.items()
-            if link.candidate is not None
-            and link.zone == self.zone
-            and link.in_sync
-            and not link.leaving
-            and not self._is_static(link)
+            if link.candidate is not None and link.in_sync and not link.leaving and not self._is_static(link)
         ]
 
     def _counted(self) -> list[int]:
@@ -397,7 +394,7 @@ class Overlay:
     def _is_counted(self, node: str, *, bridges: bool) -> bool:
         candidate = self._candidates.get(node)
         is_local = self.now < self._settled_at if candidate is None else candidate.zone == self.zone
-        return is_local and not bridges
+        return is_local and not bridges and not self.is_gateway
 
     def _is_static(self, link: OverlayLink) -> bool:
         return link.candidate in self._addresses or link.node in self._static_nodes()
@@ -419,9 +416,12 @@ class Overlay:
             c for c in options.values() if c.name not in self._dialling and c.name not in busy and c.node not in busy
         ]
 
+    def _options(self, zone: str) -> list[DialCandidate]:
+        return self._idle(self._by_zone.get(zone, {}))
+
     def _ready(self, zone: str, now: float) -> list[DialCandidate]:
         longest = self._pause_s_max(zone)
-        return [c for c in self._idle(self._candidates) if c.zone == zone and c.ready_at(longest) <= now]
+        return [c for c in self._options(zone) if c.ready_at(longest) <= now]
 
     def _not_recent(self, candidates: list[DialCandidate], now: float) -> list[DialCandidate]:
         return [candidate for candidate in candidates if now - candidate.linked_at > RECENT_S] or candidates

@@ -30,7 +30,7 @@ class CandidateLost:
 
 @dataclass(frozen=True, slots=True)
 class LinkOpened:
-    """A peer was admitted. `candidate` is None for an inbound link; `bridges` is True for couriers and gateways."""
+    """A peer was admitted. `candidate` is None for an inbound link; `bridges` is True for `BRIDGING_ROLES`."""
 
     link: int
     node: str
@@ -55,11 +55,12 @@ class LinkInSync:
 
 @dataclass(frozen=True, slots=True)
 class LinkClosed:
-    """A link ended. `blame_peer` marks a protocol violation, and `wait_turn` a gateway that is full."""
+    """A link ended. `blame_peer` marks a protocol violation, `wait_turn` a full peer, `wrong_zone` a refused zone."""
 
     link: int
     blame_peer: bool = False
     wait_turn: bool = False
+    wrong_zone: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,9 +32,14 @@ class DialCandidate:
     pause_s: float = 0.0
     not_before: float = -math.inf
     linked_at: float = -math.inf
+    found_at: float = -math.inf
+    refuses_until: float = -math.inf
+    """The end of the pause after it refused this device's zone."""
+    was_cut_off: bool = False
+    """True if the last poll of it brought entries that no other link had delivered."""
 
     def ready_at(self, pause_s_max: float) -> float:
-        return max(self.not_before, self.failed_at + min(self.pause_s, pause_s_max))
+        return max(self.not_before, self.refuses_until, self.failed_at + min(self.pause_s, pause_s_max))
 
     def record_failure(self, now: float, jitter: Jitter) -> None:
         self.failures += 1

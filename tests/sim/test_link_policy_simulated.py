@@ -8,7 +8,7 @@ import pytest
 from mesh.replication.events import LinkSlow
 from mesh.replication.node import Node
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, NEWER_LINK, SETTLE_S
-from mesh.replication.overlay_gateway import FIRST_POLL_AFTER_S, GatewayOverlay
+from mesh.replication.overlay_polling import FIRST_POLL_AFTER_S
 from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.world import World
 
@@ -40,7 +40,7 @@ def test_gateway_polls_the_silent_bars_that_it_has_no_link_to():
         world.switch_on()
         world.clock.run_until(FIRST_POLL_AFTER_S)
         gateway = world.devices[GATEWAY]
-        assert isinstance(gateway.peer_manager.overlay, GatewayOverlay)
+        assert gateway.peer_manager.overlay.is_gateway
         unlinked = set(SOUTH) - set(peers(gateway))
         assert len(unlinked) == BARS - LINKS_ACROSS_WANTED
         lines.clear()

@@ -54,7 +54,10 @@ _REMEDIES: Final = {
     ProbeVerdict.UNREACHABLE: f"check that the device is running; {_ISOLATION}",
     ProbeVerdict.OTHER_PROGRAM: "set `peer` to the address and port that the other device shows in its READY line",
     ProbeVerdict.OTHER_EVENT: "enrol that device for this event, or correct `peer`",
-    ProbeVerdict.OTHER_ZONE: "correct `zone`, or set `peer` to a gateway or to a device in this zone",
+    ProbeVerdict.OTHER_ZONE: (
+        "devices of different zones sync directly unless one runs an older version or has `separate_zones` set: "
+        "upgrade it, remove the setting, or correct `zone`"
+    ),
     ProbeVerdict.REFUSED: "see the output of the other device; a revoked device must be enrolled again",
     ProbeVerdict.STALLED: "check the port number, the signal, and the MTU of every bridge and tunnel along the route",
 }
@@ -88,7 +91,8 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     )
     revoked = () if isinstance(device.stored, TapmeshError) else device.stored.revocations.serials()
     zone = program_status(device).get("zone") or _configured_zone(device, settings.text("zone"), identity)
-    prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, device))
+    zone_bound = bool(settings.value("separate_zones")) and not settings.is_off("separate_zones")
+    prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, device), zone_bound=zone_bound)
     problem = no_network_reason(local_addresses, interfaces)
     try:
         survey = None if problem else survey_network(own, local_addresses, peers, prober)
@@ -98,6 +102,9 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
         todo = "plug in the cable or join the bar's Wi-Fi; until then, sales continue but are not synced"
         return [Diagnosis("network", Severity.BAD, f"no network available for discovery ({problem})", todo)]
     checks = [_check_addresses(local_addresses), _check_multicast(survey, peers), _check_peers(survey, peers)]
+    if zone_bound:
+        text = "this device does not sync with other zones, so a copied wristband can pay once in each"
+        checks.append(Diagnosis("zones", Severity.REMARK, text, "remove `separate_zones` after the rehearsal"))
     duplicates = [address for address, result in survey.probes.items() if result.verdict is ProbeVerdict.OWN_IDENTITY]
     if duplicates and not device.running and not program_status(device):  # A running program reports duplicates itself.
         alert = duplicate_alert(identity.certificate.name, f"the other is at {duplicates[0]}", is_own=True)
@@ -141,7 +148,7 @@ def _check_multicast(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
         message = f"{text}; the configured peers are still reachable"
         return Diagnosis("multicast", Severity.REMARK, message, None, facts)
     todo = (
-        "open the port in the firewall, or configure a peer in this zone: pass --peer ADDRESS:PORT or set peer = "
+        "open the port in the firewall, or configure a peer: pass --peer ADDRESS:PORT or set peer = "
         '["..."] in device.toml'
     )
     return Diagnosis("multicast", Severity.BAD, text, todo, facts)
@@ -152,7 +159,6 @@ def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
         address: result
         for address, result in sorted(survey.probes.items())
         if result.verdict is not ProbeVerdict.OWN_IDENTITY
-        and (result.verdict is not ProbeVerdict.OTHER_ZONE or address in peers)
     }
     reached = [address for address, result in results.items() if result.is_usable]
     facts: dict[str, Json] = {
@@ -165,7 +171,7 @@ def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
         },
     }
     if not results:
-        text = f"no other device of this {'zone' if survey.discovered else 'venue'} was discovered"
+        text = "no other device of this venue was discovered"
         todo = f"this is normal for the first device, which works alone. If another is running nearby, {_ISOLATION}"
         return Diagnosis("peers", Severity.REMARK, text, todo, facts)
     findings = [
@@ -173,7 +179,9 @@ def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
     ]
     remedies = "; ".join(dict.fromkeys(_REMEDIES[probe.verdict] for probe in results.values() if not probe.is_usable))
     if not reached:
-        return Diagnosis("peers", Severity.BAD, "; ".join(findings), remedies, facts)
+        is_first_in_zone = not peers and all(probe.verdict is ProbeVerdict.OTHER_ZONE for probe in results.values())
+        severity = Severity.REMARK if is_first_in_zone else Severity.BAD
+        return Diagnosis("peers", severity, "; ".join(findings), remedies, facts)
     text = f"{format_count(len(survey.discovered), 'device')} of this venue discovered; reached: {', '.join(reached)}"
     severity = Severity.REMARK if findings else Severity.GOOD
     return Diagnosis("peers", severity, "; ".join([text, *findings]), remedies or None, facts)

@@ -9,14 +9,14 @@ import re
 from typing import Final
 
 from mesh.replication.link_policy import OTHER_INSTANCE
-from mesh.replication.node import PEER_SAID, TIMED_OUT, ZONE_CHANGED
+from mesh.replication.node import PEER_SAID, TIMED_OUT, WRONG_ZONE, ZONE_CHANGED
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK, ROTATED, TAKE_TURNS
 from mesh.shell.net.link import TOO_SLOW, WENT_AWAY
 
 _TEXTS: Final = {
     ZONE_CHANGED: "{closer} switched to another zone",
     ENOUGH_LINKS: "{closer} already has enough connections",
-    TAKE_TURNS: "the gateway is busy, so devices connect to it in turn",
+    TAKE_TURNS: "{closer} is busy, so devices connect to it in turn",
     ROTATED: "routine change of peers",
     NEWER_LINK: "replaced by a newer connection",
     OTHER_INSTANCE: "replaced by a connection from a restarted or duplicate device",
@@ -24,7 +24,7 @@ _TEXTS: Final = {
     WENT_AWAY: "it closed the connection",
     TOO_SLOW: "the connection is too slow; syncing resumes after reconnecting",
 }
-_WRONG_ZONE: Final = re.compile(r"a (.+) node takes zone (.+) only from couriers and gateways")
+_WRONG_ZONE: Final = re.compile(f"a (.+) node takes zone (.+) {WRONG_ZONE}")
 
 
 def describe_close_reason(reason: str) -> str:
@@ -38,5 +38,6 @@ def describe_close_reason(reason: str) -> str:
         return _TEXTS[cause].format(closer="it" if is_from_peer else "this device")
     if zones := _WRONG_ZONE.fullmatch(cause):
         own, other = reversed(zones.groups()) if is_from_peer else zones.groups()
-        return f"it is in zone {other} and this device in {own}; only couriers and gateways connect across zones"
+        why = "it runs an older version or has" if is_from_peer else "this device has"
+        return f"it is in zone {other} and this device in {own}, and {why} separate_zones set"
     return f"it reported: {cause}" if is_from_peer else cause

@@ -62,7 +62,7 @@ class NetworkSettings:
     mdns: bool = True
     interfaces: tuple[str, ...] | None = None
     zone_bound: bool = False
-    """Dial only within the current zone even if the role allows more, as a courier does."""
+    """Dial only within the current zone, and admit only couriers and gateways from others."""
 
 
 @dataclass(slots=True)
@@ -236,7 +236,8 @@ class Network:
         if peer.serial in self.device.node.revocations:
             await _reject(stream, peer.name + REVOKED_SUFFIX)
         else:
-            await answer_probe(stream, self.device.root.venue_id, self.device.node.zone)
+            node = self.device.node
+            await answer_probe(stream, self.device.root.venue_id, node.zone, zone_bound=node.zone_bound)
 
     def _on_link_ended(self, link: Link) -> None:
         if self.links.pop(link.number, None) is None:

@@ -36,6 +36,8 @@ PROBE_S_MAX: Final = 60.0
 PROBE_BYTES_MAX: Final = 128 * 1024
 """The responder's limit on received bytes."""
 _WANT: Final = Want(bytes(LOG_ID_BYTES), Position(0, bytes(ID_BYTES)), ())
+_ANY_ZONE: Final = b"\xff" * ID_BYTES
+"""In place of a digest in the responder's hello: it links to any zone."""
 _WANTS_PER_ROUND: Final = 75
 _ROUNDS: Final = 4
 """A round is three full packets each way, which a slow link carries within the peer's silence timeout."""
@@ -71,11 +73,11 @@ class ProbeResult:
         return self.verdict in {ProbeVerdict.OK, ProbeVerdict.PARTIAL}
 
 
-async def answer_probe(stream: trio.abc.Stream, venue_id: bytes, zone: str) -> None:
+async def answer_probe(stream: trio.abc.Stream, venue_id: bytes, zone: str, *, zone_bound: bool = False) -> None:
     """Answer an authenticated probe until it ends or exceeds its bounds."""
     session, received = Session(venue_id), 0
     with trio.move_on_after(PROBE_S_MAX), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-        await stream.send_all(session.hello(plain_zone(zone), bytes(ID_BYTES)))
+        await stream.send_all(session.hello(plain_zone(zone), bytes(ID_BYTES) if zone_bound else _ANY_ZONE))
         while received < PROBE_BYTES_MAX and (data := await stream.receive_some()):
             received += len(data)
             wants = [message for message in session.receive(bytes(data)) if isinstance(message, Want)]
@@ -127,6 +129,8 @@ class Prober:
     may_be_linked: Callable[[DeviceCertificate], bool] = field(default=lambda peer: False)
     """Returns True if the device's running program may have a link to this peer."""
     timeout_s: float = HANDSHAKE_S_MAX
+    zone_bound: bool = False
+    """True if the device keeps zones separate."""
     _locks: dict[int, threading.Lock] = field(default_factory=dict)
     """By serial number: simultaneous probes of one peer would replace each other."""
 
@@ -206,10 +210,12 @@ class Prober:
         messages = connection.messages(Session(self.identity.root.venue_id))
         hello = next(messages)
         assert isinstance(hello, Hello), "the first message of a session must be Hello"
-        zone = hello.zone if self.zone is None else self.zone
-        # A courier is in one zone at a time, so only a gateway links across zones.
-        own_roles, peer_roles = (device.roles - {Role.COURIER} for device in (self.identity.certificate, peer))
-        if not accepts_zone(zone, own_roles, hello.zone, peer_roles) and not self.may_be_linked(peer):
+        own_roles = self.identity.certificate.roles
+        zone = hello.zone if self.zone is None or own_roles == {Role.MANAGER} else self.zone
+        is_separate = self.zone_bound or hello.digest != _ANY_ZONE
+        # Between separate zones a courier is in one at a time, and the office is in all.
+        may_cross = accepts_zone(zone, own_roles - {Role.COURIER}, hello.zone, peer.roles - {Role.COURIER})
+        if is_separate and not may_cross and peer.roles != {Role.MANAGER} and not self.may_be_linked(peer):
             connection.send(Bye(_FINISHED))
             detail = f"{peer.name} is in another zone, {hello.zone!r}; this device is in {zone!r}"
             return ProbeResult(ProbeVerdict.OTHER_ZONE, detail)

@@ -1,7 +1,6 @@
 """A publishing round: the manager's device syncs with every device that it can find, and records which confirmed.
 
-It first joins each zone like any other device. That links it to a few devices per zone, so it then dials the other
-devices that discovery reported, in the zones that they announce. This also reaches removed and mistyped zones.
+The overlay links it to a few devices per zone, so it then dials the other devices that discovery reported.
 """
 
 from __future__ import annotations
@@ -21,10 +20,9 @@ from mesh.shell.devices.key_distribution import distribute_missing_keys
 from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.net.discovery import PeerFound
 from mesh.shell.net.network import Endpoint, Network
-from mesh.views.config.history import all_zones
 
 _FIRST_S: Final = 10.0
-"""Timeout for the first device of a zone; discovery takes two or three seconds."""
+"""Timeout for the first device; discovery takes two or three seconds."""
 _NEXT_S: Final = 3.0
 """Timeout for each further device."""
 _DIRECT_S: Final = 5.0
@@ -53,21 +51,16 @@ class PublishingRound:
         network.on_found = lambda peer: self.discovered.update({peer.node: peer})
 
     async def run(self) -> None:
-        """Visit every zone and device. If cancelled, the results so far remain valid."""
+        """Visit every device. If cancelled, the results so far remain valid."""
         with self._notices:
             await self._visit_all()
 
     async def _visit_all(self) -> None:
-        visited: set[str] = set()
-        while zone := next((zone for zone in self._zones() if zone not in visited), None):
-            visited.add(zone)
-            if zone != self._device.node.zone:
-                await self._network.move(zone)
-            await self._collect(_FIRST_S, _NEXT_S, is_done=lambda: False)
+        await self._collect(_FIRST_S, _NEXT_S, is_done=lambda: False)
         # Each device is tried at every address that it announces, and at least twice.
         while pending := [peer for peer in self._pending() if self._attempts[peer.node] < max(2, len(peer.addresses))]:
-            for batch in _batches(pending):
-                await self._dial(batch)
+            for start in range(0, len(pending), DIALS_MAX):
+                await self._dial(pending[start : start + DIALS_MAX])
 
     def unreached(self) -> list[DeviceCertificate]:
         """Return the devices in service that did not confirm."""
@@ -81,14 +74,6 @@ class PublishingRound:
             for device in self._device.devices.all()
             if device.serial not in excluded and device.roles - {Role.SETTLEMENT}
         ]
-
-    def _zones(self) -> Iterator[str]:
-        """Yield the zones to join. They can change during the round, when another office's edits arrive."""
-        if (document := self._device.venue.document()) is not None:
-            yield from document.zones
-        # A device given by its address announces no zone, and may still be in one that was removed.
-        if self._network.settings.peers and self.unreached():
-            yield from all_zones(self._device.venue.changes())
 
     def _pending(self) -> list[PeerFound]:
         """Return the discovered devices to dial. A few may be unknown: a restored office has not heard of all."""
@@ -113,9 +98,9 @@ class PublishingRound:
             Endpoint(peer.addresses[self._attempts[peer.node] % len(peer.addresses)], peer.port) for peer in batch
         )
         self._attempts.update(peer.node for peer in batch)
-        # A device that has enough links turns announced peers away, but admits one that is not announced.
+        # An earlier release that has enough links turns announced peers away, but admits one that is not announced.
         self._network.settings = replace(self._network.settings, peers=peers, mdns=False)
-        await self._network.move(batch[0].zone)
+        await self._network.move(self._device.node.zone)
         await self._collect(_DIRECT_S, _DIRECT_S, is_done=lambda: all(self._is_current(peer.node) for peer in batch))
 
     async def _collect(self, first_s: float, next_s: float, *, is_done: Callable[[], bool]) -> None:
@@ -136,11 +121,7 @@ class PublishingRound:
                 await distribute_missing_keys(
                     self._device
                 )  # What the peer knew may show that the bundle key has to be repaired.
-            deadline = trio.current_time() + (first_s if self._may_be_banned() else next_s)
-
-    def _may_be_banned(self) -> bool:
-        """A device given by its address is dialled from every zone, and refuses us for a while after a wrong one."""
-        return len(self.reached) < len(self._network.settings.peers) and len(set(self._zones())) > 1
+            deadline = trio.current_time() + next_s
 
     async def _next_confirmation(self) -> str:
         peer = None
@@ -165,11 +146,3 @@ class PublishingRound:
             has_all = status.own_logs and all(progress.link in log.acknowledged_on for log in status.own_logs)
             if has_all and now - progress.met_at >= _COMPARE_S and not self._is_current(progress.peer.node):
                 yield progress.peer
-
-
-def _batches(peers: Sequence[PeerFound]) -> Iterator[list[PeerFound]]:
-    """Split devices into groups that share a zone and can be dialled at once."""
-    for zone in sorted({peer.zone for peer in peers}):
-        members = [peer for peer in peers if peer.zone == zone]
-        for start in range(0, len(members), DIALS_MAX):
-            yield members[start : start + DIALS_MAX]

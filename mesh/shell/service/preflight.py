@@ -62,9 +62,9 @@ def optional_port(setting: str, address: Endpoint | None) -> list[Port]:
     return [] if address is None else [Port(setting, address)]
 
 
-def check_device_program(parameters: Parameters, *, role: Role | None = None, zone_bound: bool = False) -> list[Port]:
+def check_device_program(parameters: Parameters, *, role: Role | None = None) -> list[Port]:
     """Check the options of :func:`~mesh.shell.service.program.device_options`, as `run_program` does."""
-    require_network(network=parameters["network"], zone_bound=zone_bound)
+    require_network(role, network=parameters["network"])
     if role is not None:
         require_role(read_device_certificates(parameters["directory"])[1], role)
     listen = parameters["listen"] if parameters["network"] else None

@@ -104,17 +104,18 @@ class ProgramOptions:
     network: bool = True
     """False disables listening, discovery and dialling."""
     heartbeats: bool = True
+    separate_zones: bool = False
     metrics: Endpoint | None = None
     program: str = "node"
     """The program's name in its metrics. It is not an option: the command replaces it."""
     own_catalogue: Mapping[str, str] | None = None
     """The venue's own translation, for the courier page. It is not an option either."""
 
-    def settings(self, *, zone_bound: bool) -> NetworkSettings:
+    def settings(self) -> NetworkSettings:
         """Return the network settings. Without --listen, use a free port on the chosen interface or on all."""
         listen = self.listen or Endpoint(self.interface or EVERY_INTERFACE, 0)
         interfaces = None if self.interface is None else (self.interface,)
-        return NetworkSettings(listen, self.peers, self.mdns, interfaces, zone_bound)
+        return NetworkSettings(listen, self.peers, self.mdns, interfaces, self.separate_zones)
 
 
 class EndpointType(click.ParamType[Endpoint]):
@@ -158,6 +159,11 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
             "--network/--no-network", default=True, help="Connect to other devices of the venue [default: yes]."
         ),
         click.option("--mdns/--no-mdns", default=True, help="Find other devices on the local network [default: yes]."),
+        click.option(
+            "--separate-zones/--no-separate-zones",
+            default=False,
+            help="Stay within this device's zone, to rehearse with couriers on one network [default: no].",
+        ),
         click.option("--interface", help="Use only the network interface with this IPv4 address."),
         click.option(
             "--phones",
@@ -235,7 +241,6 @@ def run_program(
     body: ProgramBody,
     *,
     role: Role | None = None,
-    zone_bound: bool = False,
     emit_ready: bool = True,
     prepare: PrepareHook = _nothing_to_prepare,
     output: Output | None = None,
@@ -245,7 +250,6 @@ def run_program(
 
     Args:
         role: The role that the device must have.
-        zone_bound: Link only within the current zone, as a courier does.
         emit_ready: False if the body calls :meth:`Program.emit_ready` itself.
         prepare: A hook that runs after the device is opened and before networking starts.
         output: A replacement for the default event writer.
@@ -257,9 +261,7 @@ def run_program(
 
     async def main() -> None:
         async with open_monitor(options.metrics, options.program, options.directory, output) as monitor:
-            await _run(
-                options, body, output, monitor, role=role, zone_bound=zone_bound, ready=emit_ready, prepare=prepare
-            )
+            await _run(options, body, output, monitor, role=role, ready=emit_ready, prepare=prepare)
 
     trio.run(main)
 
@@ -271,11 +273,10 @@ async def _run(
     monitor: Monitor,
     *,
     role: Role | None,
-    zone_bound: bool,
     ready: bool,
     prepare: PrepareHook,
 ) -> None:
-    require_network(network=options.network, zone_bound=zone_bound)
+    require_network(role, network=options.network)
     warning = clock_warning(time.time())
     if warning is not None:
         output.emit("note", warning, text=warning)
@@ -292,9 +293,7 @@ async def _run(
         await prepare(device, output)
         if not device.certificate.roles & SELLING:  # A new log would make a closed bar count as open.
             await announce_upgrade(device)
-        network = Network(
-            device, options.settings(zone_bound=zone_bound), lambda text: output.emit("note", text, text=text)
-        )
+        network = Network(device, options.settings(), lambda text: output.emit("note", text, text=text))
         notices = device.subscribe()
         async with trio.open_nursery() as nursery:
             send, typed = trio.open_memory_channel[str](0)
@@ -402,8 +401,8 @@ def clock_warning(unix_s: float) -> str | None:
     )
 
 
-def require_network(*, network: bool, zone_bound: bool) -> None:
-    if zone_bound and not network:
+def require_network(role: Role | None, *, network: bool) -> None:
+    if role is Role.COURIER and not network:
         raise LocalError("a device that moves between zones needs the network, which is switched off; see --network")
 
 
@@ -442,7 +441,7 @@ def check_zone(device: Device, zone: str, output: Output) -> None:
     if zones and zone not in zones:
         text = (
             f"zone {zone!r} is not in the venue configuration ({', '.join(zones)}): if it is a typing error, this "
-            f"device will find no peers"
+            f"device is missing from its zone in reports"
         )
         output.emit("note", text, text=text)
 

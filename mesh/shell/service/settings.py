@@ -78,6 +78,7 @@ SETTING_SPECS: Final = (
     SettingSpec("peer", "peers", SettingType.ADDRESSES, "peer addresses, for networks without discovery"),
     SettingSpec("network", "network", SettingType.YES_NO, "connect to other devices; off for a standalone stall"),
     SettingSpec("mdns", "mdns", SettingType.YES_NO, "find other devices on the local network"),
+    SettingSpec("separate_zones", "separate_zones", SettingType.YES_NO, "stay within the zone, for rehearsals"),
     SettingSpec("interface", "interface", SettingType.TEXT, "use only the network interface with this IPv4 address"),
     SettingSpec("heartbeats", "heartbeats", SettingType.YES_NO, "send heartbeats for 'tapmesh night'"),
     SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),

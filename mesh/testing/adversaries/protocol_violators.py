@@ -31,8 +31,6 @@ GRACE_S: Final = 0.8 * LINK_SILENCE_S_MAX
 """Long enough for delivery over any working link, but before the idle timeout would close the link anyway."""
 LARGE_FRAME_BYTES: Final = 100_000
 UNKNOWN_KIND: Final = 4711
-BRIDGES: Final = frozenset({Role.COURIER, Role.GATEWAY})
-"""Roles that may link across zones. Duplicated from the product on purpose, because that rule is under test."""
 FORK_ATTEMPT_INTERVAL_S: Final = (2.0, 8.0)
 
 
@@ -103,13 +101,13 @@ class RuleBreaker(AdversaryProcess):
 
     def link_up(self, end: ConnectionEnd) -> None:
         if self.attack_rng.random() < BAD_HELLO_PROBABILITY and not self.simulation.is_healed:
-            violation, hello = self._make_bad_hello(end)
+            violation, hello = self._make_bad_hello()
             if violation:
                 self._bad_hellos[end.number] = hello
                 self._expect_disconnect(end, violation)
         super().link_up(end)
 
-    def _make_bad_hello(self, end: ConnectionEnd) -> tuple[str, bytes]:
+    def _make_bad_hello(self) -> tuple[str, bytes]:
         empty_digest = bytes(entry.ID_BYTES)
         match self.attack_rng.randrange(3):
             case 0:
@@ -117,9 +115,6 @@ class RuleBreaker(AdversaryProcess):
                 return "sent a hello for another venue", encode_message(other)
             case 1:
                 return "sent an oversized first frame", LARGE_FRAME_BYTES.to_bytes(4, "big") + bytes(64)
-            case _ if not end.peer.roles & BRIDGES:
-                elsewhere = encode_message(Hello(self.root.venue_id, "elsewhere", empty_digest))
-                return "sent a hello from another zone", elsewhere
             case _:
                 return "", b""
 

@@ -58,12 +58,6 @@ def differences(before: Mapping[str, object], after: Mapping[str, object]) -> li
     return [pair for pair in pairs if pair.value != pair.current]
 
 
-def all_zones(changes: Sequence[bytes]) -> list[str]:
-    """Return every zone that the document has ever had, most recent first."""
-    versions = (field_values(changes[:count]) for count in range(len(changes), 0, -1))
-    return list({zone: None for values in versions for field, zone in values.items() if field.startswith(ZONE_PREFIX)})
-
-
 def lost_edits(changes: Sequence[bytes]) -> list[ReplacedValue]:
     """Return the edits that lost to a concurrent edit, until a manager sets the field again to either value."""
     ancestors = _ancestors(changes)

@@ -19,13 +19,14 @@ from mesh.limits import DIAL_S_MAX
 from mesh.replication import overlay_events
 from mesh.replication.link_policy import Admitted, Connection, LinkPolicy
 from mesh.replication.overlay import LINKS_WANTED, Overlay
-from mesh.replication.overlay_gateway import GatewayOverlay
+from mesh.replication.overlay_polling import PollingOverlay
 
 HEARD_S: Final = (0.1, 1.3)
 HANDSHAKE_S: Final = (0.005, 0.03)
 HELLO_S: Final = 0.005
 IN_STEP_S: Final = 0.5
 SILENCE_S: Final = 5.0
+TRADE_S: Final = 0.4
 
 
 @dataclass
@@ -76,11 +77,21 @@ class Overlays:
         self.feed(node, overlay_events.Tick())
         return node
 
-    def add_gateway(self, zone, count_entries) -> Node:
-        node = self.add(zone, bridges=True)
-        node.overlay = GatewayOverlay(node.name, zone, node.overlay.jitter, self.now, True, count_entries=count_entries)
+    def add_device(self, zone, *, is_gateway=False, kept=()) -> Node:
+        """Add a device with the whole link policy. Call `trade` to let it hear of the others' entries."""
+        node = self.add(zone, bridges=is_gateway)
+        arguments = node.name, zone, node.overlay.jitter, self.now, is_gateway, kept
+        node.overlay = PollingOverlay(*arguments, is_gateway=is_gateway, heard_at={})
         self.feed(node, overlay_events.Tick())
         return node
+
+    def trade(self, seconds) -> None:
+        """Run while every device keeps writing entries, which reach those that it has a path to."""
+        for _ in range(round(seconds / TRADE_S)):
+            self.run(TRADE_S)
+            for part in self.parts():
+                for name in part:
+                    getattr(self.nodes[name].overlay, "heard_at", {}).update(dict.fromkeys(part, self.now))
 
     def announce(self, node: Node, to: Iterable[Node] | None = None) -> None:
         """Let other devices discover `node`, each after a random delay."""

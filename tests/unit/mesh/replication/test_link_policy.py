@@ -8,9 +8,8 @@ from mesh.core.kinds import Role
 from mesh.limits import CROSSING_S, LINKS_MAX, REFUSED_PEER_S
 from mesh.replication.link_policy import OTHER_INSTANCE, Admitted, Connection, LinkPolicy, Refused, create_overlay
 from mesh.replication.node import Node
-from mesh.replication.overlay import ENOUGH_LINKS, LINKS_WANTED, NEWER_LINK, TAKE_TURNS, Overlay
+from mesh.replication.overlay import ENOUGH_LINKS, LINKS_WANTED, NEWER_LINK, TAKE_TURNS
 from mesh.replication.overlay_events import Drop, LinkClosed
-from mesh.replication.overlay_gateway import GatewayOverlay
 from mesh.testing.virtual.authority import VenueAuthority
 
 AUTHORITY = VenueAuthority("link policy")
@@ -119,13 +118,13 @@ def test_device_between_zones_has_no_room():
 @pytest.mark.parametrize(
     ("own", "zone_bound", "expected"),
     [
-        (SMALLER, False, (Overlay, False, False)),
-        (COURIER, False, (Overlay, True, False)),
-        (COURIER, True, (Overlay, False, True)),
-        (GATEWAY, False, (GatewayOverlay, True, False)),
-        (GATEWAY, True, (Overlay, False, False)),
+        (SMALLER, False, (False, False, False)),
+        (COURIER, False, (False, True, True)),
+        (COURIER, True, (False, False, True)),
+        (GATEWAY, False, (True, True, False)),
+        (GATEWAY, True, (True, False, False)),
     ],
 )
 def test_overlay_follows_from_the_roles(own, zone_bound, expected):
     overlay = overlay_of(own, zone_bound=zone_bound)
-    assert (type(overlay), overlay.bridges, overlay.is_transient) == expected
+    assert (overlay.is_gateway, overlay.bridges, overlay.is_transient) == expected

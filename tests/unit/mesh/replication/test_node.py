@@ -235,8 +235,9 @@ def test_queued_own_entries_are_pushed_as_one_batch(replica):
 # -- Links ---------------------------------------------------------------------------------------------------------
 
 
-def test_reader_takes_another_zone_only_from_couriers_and_gateways():
+def test_separate_zones_admit_only_couriers_and_gateways():
     replica = World().join(SELF, "north")
+    replica.node.zone_bound = True
     assert not Puppet(replica, RELAY, "south").connected
     assert Puppet(replica, RELAY, "north").connected
     for role in (Role.COURIER, Role.GATEWAY):

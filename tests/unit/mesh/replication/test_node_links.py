@@ -42,11 +42,18 @@ def test_mismatching_hello_starts_a_comparison():
     assert bar.hears(1, hello()) == [events.PeerReady(1, RELAY.certificate), SentMessage(1, ours)]
 
 
-def test_peer_in_another_zone_is_refused():
+def test_readers_of_different_zones_link():
     bar = OneNode(SELF, "north")
+    bar.meets(1, RELAY, "south")
+    assert bar.node.links == {1: RELAY.certificate}
+
+
+def test_separate_zones_refuse_a_reader_without_blame():
+    bar = OneNode(SELF, "north")
+    bar.node.zone_bound = True
     bar.does(events.LinkUp(1, RELAY.certificate))
     reason = "a 'north' node takes zone 'south' only from couriers and gateways"
-    assert bar.hears(1, hello("south", bar.digest)) == hung_up(1, reason, blame_peer=True)
+    assert bar.hears(1, hello("south", bar.digest)) == hung_up(1, reason, blame_peer=False)
     assert bar.node.links == {}
     assert bar.hears(1, messages.Digest(OTHER_DIGEST)) == []
 
@@ -60,11 +67,17 @@ def test_zone_bound_courier_does_not_link_zones():
         assert (1 in courier.node.links) == met
 
 
-def test_zone_bound_gateway_still_links_zones():
-    both = VENUE.device("both", Role.COURIER, Role.GATEWAY)
-    bar = OneNode(both, "north")
-    bar.node.zone_bound = True
-    bar.meets(1, RELAY, "south")
+def test_office_answers_with_the_zone_of_each_device():
+    office = OneNode(VENUE.device("office", Role.MANAGER), "north")
+    assert office.does(events.LinkUp(1, RELAY.certificate)) == []
+    assert office.does(events.LinkSlow(1)) == []
+    assert office.hears(1, hello("south", office.digest))[0] == SentMessage(1, hello("south", office.digest))
+    assert office.node.links == {1: RELAY.certificate}
+
+
+def test_offices_do_not_wait_for_each_other():
+    office, other = OneNode(VENUE.device("office", Role.MANAGER), "north"), VENUE.device("other", Role.MANAGER)
+    assert office.does(events.LinkUp(1, other.certificate)) == [SentMessage(1, hello("north", office.digest))]
 
 
 def test_zone_change_closes_all_links_without_blame():

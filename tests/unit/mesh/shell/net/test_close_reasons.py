@@ -13,6 +13,7 @@ def close_reason(message):
     """Return the reason with which a node in the north closes a new link, on receiving this message."""
     bar = OneNode(SELF, "north")
     bar.does(events.LinkUp(1, RELAY.certificate))
+    bar.node.zone_bound = True
     (close,) = (effect for effect in bar.hears(1, message) if isinstance(effect, events.Close))
     return close.reason
 

@@ -10,7 +10,7 @@ from mesh.core.offline_limits import BOUNDS, ConfiguredLimits
 from mesh.entries.automerge_change import parse_change
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.views.config.document import VenueConfigView
-from mesh.views.config.history import ReplacedValue, all_zones, field_values, lost_edits
+from mesh.views.config.history import ReplacedValue, field_values, lost_edits
 
 BASE = [
     make_initial_change(b"a" * 16, ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"even", bytes(16)))
@@ -87,11 +87,3 @@ def test_merge_that_leaves_no_zone_is_reported():
     changes = merged(*(edited(BASE, ConfigEdit(zones_removed=(zone,))) for zone in ("north", "south")))
     assert "zones are missing" in printed(changes, BASE)
     assert lost_edits(edited(changes, ConfigEdit(zones_added=("north",)))) == []
-
-
-def test_removed_zones_are_remembered():
-    assert all_zones(edited(BASE, ConfigEdit(zones_added=("beach",), zones_removed=("south",)))) == [
-        "beach",
-        "north",
-        "south",
-    ]

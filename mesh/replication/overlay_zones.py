@@ -1,0 +1,108 @@
+"""Links between zones: each zone elects a *delegate* for every other zone, which keeps one link into it.
+
+The election needs no messages. Rendezvous hashing ranks a zone's devices, differently for each other zone, and a device
+is the delegate unless one that is *present* ranks above it. A device is present if it is linked to this one, or if its
+entries arrived lately. So a delegate that fails is replaced, and each part of a split zone elects its own. An idle zone
+has more delegates than it needs, but its links carry nothing.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import islice
+from typing import Final
+
+from mesh.replication.overlay import LINKS_ACROSS_WANTED, ROTATED, STABLE_LINK_S, Overlay
+from mesh.replication.overlay_events import CandidateFound, Effect, Event, LinkClosed, LinkReady
+from mesh.replication.overlay_state import DialCandidate
+
+SILENT_AFTER_S: Final = 30.0
+"""A device from which no entry has arrived for this long is idle, switched off or cut off."""
+ELECTION_S: Final = 10.0
+ELECTION_DELAY_S: Final = 1.5
+"""The time from a change to the next election, in which discovery and the dials in the own zone finish."""
+RESIGN_RANK: Final = 3
+"""A former delegate keeps its link until this many devices rank above it, so that pauses in trade change no links."""
+
+
+@lru_cache(maxsize=8192)
+def _rank(node: str, zone: str) -> bytes:
+    return hashlib.sha256(f"{node} {zone}".encode()).digest()[:8]
+
+
+@dataclass
+class ZoneOverlay(Overlay):
+    """An :class:`Overlay` that also links to the zones for which it is the delegate."""
+
+    heard_at: Mapping[str, float] = field(default_factory=dict)
+    """By node: when a link last delivered a new entry of it. A live view."""
+    _delegated: list[str] = field(default_factory=list)
+    _election_at: float = 0.0
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._election_at = self.now + ELECTION_DELAY_S
+
+    def handle(self, event: Event, now: float) -> list[Effect]:
+        self.now = now
+        is_due = now >= self._election_at
+        if is_due:
+            self._election_at = now + ELECTION_S
+            zones = sorted(self._by_zone.keys() - {self.zone}, key=lambda zone: _rank(self.node, zone))
+            self._delegated = [zone for zone in zones if not self._is_outranked(zone, by=1)]
+        if isinstance(event, CandidateFound | LinkReady | LinkClosed):
+            self._election_at = min(self._election_at, now + ELECTION_DELAY_S)
+        effects = super().handle(event, now)
+        if is_due and not self.bridges:
+            self._resign(effects)
+        return effects
+
+    def deadline(self) -> float:
+        return min(super().deadline(), self._election_at)
+
+    def _other_zones(self) -> list[str]:
+        if self.bridges:
+            return super()._other_zones()
+        # Among many small zones, a few links per device are enough, as they are within a zone.
+        dialled = {link.zone for link in self._links.values() if link.candidate is not None and not link.bridges}
+        return self._delegated if len(dialled - {self.zone}) < self.wanted else []
+
+    def _options(self, zone: str) -> list[DialCandidate]:
+        return [candidate for candidate in super()._options(zone) if not self._is_needless(candidate)]
+
+    def _is_needless(self, candidate: DialCandidate) -> bool:
+        """A gateway links to every zone itself, so only a device that lacks links dials one of another zone."""
+        is_foreign_gateway = candidate.is_gateway and candidate.zone != self.zone
+        return is_foreign_gateway and not self.bridges and self.links_in(self.zone) >= self.wanted
+
+    def _resign(self, effects: list[Effect]) -> None:
+        for link_id in self._replaceable():
+            link = self._links[link_id]
+            if link.zone is None or link.zone == self.zone or self.now < link.since + STABLE_LINK_S:
+                continue
+            parallel = sum(one.zone == link.zone and not (one.bridges or one.leaving) for one in self._links.values())
+            is_needless = any(map(self._is_needless, self._involved(link.node, link.candidate)))
+            if is_needless or parallel > LINKS_ACROSS_WANTED or self._is_outranked(link.zone, by=RESIGN_RANK):
+                self._drop(link_id, ROTATED, effects)
+
+    def _is_outranked(self, zone: str, *, by: int) -> bool:
+        own = _rank(self.node, zone)
+        above = (node for node in self._present() if _rank(node, zone) < own)
+        return len(list(islice(above, by))) == by
+
+    def _present(self) -> Iterator[str]:
+        """Yield the other devices of this zone that take part in the election. Bridges come and go, and do not."""
+        local = [link for link in self._links.values() if link.zone == self.zone and link.ready]
+        yield from {link.node for link in local if not link.bridges}
+        # A device that lacks links is in a small part of its zone, and may hear the rest only through its own link.
+        if len(local) >= self.wanted:
+            linked = self._nodes()
+            for node, candidate in self._by_zone.get(self.zone, {}).items():
+                if node not in linked and self.now < self._last_heard(candidate) + SILENT_AFTER_S:
+                    yield node
+
+    def _last_heard(self, candidate: DialCandidate) -> float:
+        return max(candidate.found_at, self.heard_at.get(candidate.name, candidate.found_at))
