@@ -112,7 +112,8 @@ def save(event, name, reports):
     """Write `events/NAME.tar.gz` with the event's files, and with what its version prints for `reports`."""
 
     def without_owner(member):
-        return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
+        member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+        return member
 
     # Copy first: the programs were killed, and a report may checkpoint the write-ahead logs that they left.
     target = event.directory.with_name("recording")

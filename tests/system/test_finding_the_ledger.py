@@ -29,7 +29,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.event import wait_until
 from tests.support.processes.programs import Program, run, run_ok
-from tests.support.releases import RELEASES, unpack
+from tests.support.releases import unpack
 
 pytestmark = pytest.mark.full
 MDNS = ("--mdns", "--interface", HOST)
@@ -62,13 +62,13 @@ def sales_minor(directory):
 
 
 def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_path, stack):
-    """The bar runs the last release, which must accept the new configuration fields and this signer."""
+    """The bar runs 73e99c44, which must accept the new configuration fields and this signer."""
     office = create_office(tmp_path / "event")
     run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:1")  # The gateway's own ledger takes precedence.
     both, directory = enrol(office, "Gate", "gateway", "settlement"), tmp_path / "bar"
     roles = ("--role=reader", "--role=till")
     run_ok(VENUE, "enrol", "Käsebar", *roles, "--zone=north", "--venue", office, "--device", directory)
-    bar = Reader(directory, stack, unpack(RELEASES[-1], tmp_path / "release"))
+    bar = Reader(directory, stack, unpack("73e99c44", tmp_path / "release"))
     gateway = start_gateway(stack, both, *OWN_LEDGER)
     restart = (*OWN_LEDGER, "--listen", f"{HOST}:{port_of(gateway)}")
     bar.start(peer_option(gateway))

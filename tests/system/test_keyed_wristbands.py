@@ -8,7 +8,7 @@ from tests.support.hardware.keyed_acceptance import run_acceptance
 from tests.support.processes.commands import TAPMESH, WRISTBAND
 from tests.support.processes.deployment import HOST, Reader, create_office, enrol, peer_option
 from tests.support.processes.programs import Program, free_udp_port, run_ok
-from tests.support.releases import RELEASES, unpack
+from tests.support.releases import unpack
 
 pytestmark = pytest.mark.full
 
@@ -36,7 +36,7 @@ def test_a_released_reader_sells_and_syncs_at_a_keyed_event_but_declines_keyed_w
     venue = create_office(tmp_path / "event")
     run_ok(TAPMESH, "venue", "keys", "on", "--venue", venue)
     till = Reader(enrol(venue, "Till", "reader", "till"), stack)
-    old = Reader(enrol(venue, "Old", "reader"), stack, unpack(RELEASES[-1], tmp_path / "released"))
+    old = Reader(enrol(venue, "Old", "reader"), stack, unpack("73e99c44", tmp_path / "released"))
     run_ok(WRISTBAND, "new", tmp_path / "keyed", "--chip", "ntag424")
     till.start()
     for band in ("keyed", "unkeyed"):

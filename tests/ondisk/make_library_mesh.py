@@ -1,0 +1,64 @@
+"""Record a mesh of `mesh.node` with a released version: `python -m tests.ondisk.make_library_mesh COMMIT`.
+
+The result, `events/COMMIT-library.tar.gz`, is committed. Never regenerate it. Its keys protect nothing.
+"""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import trio
+
+from mesh.node import Authority, Cursor, Entry, open_node
+
+HOST, KIND = "127.0.0.1", 1000
+
+
+async def read(node, cursor=None):
+    """Return the node's events as JSON values."""
+    return [
+        [one.author, one.body.decode(), one.kind, one.log_id.hex(), one.seq, one.time_ms]
+        if isinstance(one, Entry)
+        else [one.author, type(one).__name__]
+        async for one in node.read(cursor)
+    ]
+
+
+async def write_mesh():
+    """North saves its cursor halfway. Then West is revoked, and South writes an entry that nobody receives."""
+    authority, cursor = Authority.create("authority", "On disk"), Cursor()
+    for name in ("north", "south", "west"):
+        authority.enrol(name, name)
+    async with open_node("north", host=HOST) as north:
+        for name in ("south", "west"):
+            async with open_node(name, host=HOST, peers=[(HOST, north.port)]) as node:
+                await node.append(KIND, b"read")
+                await node.wait_replicated()
+        await north.append(KIND, b"read")
+        await read(north, cursor)
+        saved = bytes(cursor).hex()
+        await north.append(KIND, b"unread")
+        await authority.revoke("west", north)
+        recorded = {"cursor": saved, "all": await read(north), "unread": await read(north, cursor)}
+    async with open_node("south", host=HOST) as south:
+        await south.append(KIND, b"offline")
+    await trio.Path("north.json").write_text(json.dumps(recorded, indent=1) + "\n", encoding="utf-8")
+
+
+def record(commit, scratch):
+    # The release imports this module too, and has no tests.
+    from tests.ondisk.make_event import Event, save, unpack  # noqa: PLC0415
+
+    (directory := scratch / "mesh").mkdir()
+    path = f"{unpack(commit, scratch / 'source')}{os.pathsep}{Path(__file__).parent}"
+    code = "import trio, make_library_mesh; trio.run(make_library_mesh.write_mesh)"
+    subprocess.run([sys.executable, "-c", code], cwd=directory, env=os.environ | {"PYTHONPATH": path}, check=True)
+    save(Event(directory), f"{commit}-library", ())
+
+
+if __name__ == "__main__":
+    with TemporaryDirectory() as temporary:
+        record(sys.argv[1], Path(temporary))
