@@ -13,6 +13,7 @@ from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
 from mesh.core.signing import Domain
 from mesh.core.tables import Tables
+from mesh.replication.contacts import Contact
 from mesh.replication.events import Serve
 from mesh.replication.frontier import Segment
 
@@ -169,6 +170,10 @@ class Links(Protocol):
 
     def on_in_sync(self, link: int) -> None:
         """Note that both ends of a link store the same entries."""
+        ...
+
+    def on_contacts(self, link: int, contacts: tuple[Contact, ...]) -> None:
+        """Note the addresses that a peer has shared."""
         ...
 
 

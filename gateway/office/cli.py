@@ -69,7 +69,9 @@ def office(
 
     share_heap_between_threads()
     host = interface or EVERY_INTERFACE
-    network = NetworkSettings(Endpoint(host, 0), peers, mdns, None if interface is None else (interface,))
+    network = NetworkSettings(
+        Endpoint(host, 0), peers, mdns, None if interface is None else (interface,), is_transient=True
+    )
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
     with exit_on_error(), closing(Office(_choose_directory(venue), network, joining)) as state:
         freeze_loaded_objects()

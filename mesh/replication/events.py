@@ -14,6 +14,7 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
 from mesh.limits import HOPS_MAX
+from mesh.replication.contacts import Contact
 from mesh.replication.frontier import Segment
 
 # -- Events --------------------------------------------------------------------------------------------------------
@@ -25,6 +26,8 @@ class LinkUp:
 
     link: int
     peer: DeviceCertificate
+    is_extended: bool = False
+    """True if the peer understands `Contacts` and `RevocationNotice`. Earlier releases would close the link."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +104,13 @@ class BatchImported:
 
 
 @dataclass(frozen=True, slots=True)
+class RevocationImported:
+    """A verified revocation arrived outside a log."""
+
+    statement: RevocationStatement
+
+
+@dataclass(frozen=True, slots=True)
 class Tick:
     """The node's deadline has passed."""
 
@@ -123,6 +133,7 @@ Event: TypeAlias = (
     | SignatureFailed
     | Stored
     | BatchImported
+    | RevocationImported
     | Tick
     | ZoneChanged
 )
@@ -262,6 +273,14 @@ class InSync:
 
 
 @dataclass(frozen=True, slots=True)
+class ContactsReceived:
+    """Pass a peer's contacts to the address book."""
+
+    link: int
+    contacts: tuple[Contact, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Note:
     """A diagnostic message for the operator."""
 
@@ -282,5 +301,6 @@ Effect: TypeAlias = (
     | PeerPlan
     | PeerReady
     | InSync
+    | ContactsReceived
     | Note
 )

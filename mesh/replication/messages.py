@@ -14,6 +14,7 @@ from mesh import limits
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
+from mesh.replication.contacts import Contact, contact_shape, parse_contact
 from mesh.replication.frontier import DIGEST_BYTES, EMPTY_QUARANTINE_DIGEST, DetachedSegment, LogSummary
 
 WIRE_VERSION: Final = 3
@@ -45,6 +46,8 @@ class MessageType(IntEnum):
     KEPT = 11
     BUCKET_LOGS = 12
     TELL = 13
+    CONTACTS = 14
+    REVOKED = 15
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +166,20 @@ class DurableAck:
     logs: tuple[tuple[bytes, int], ...]
 
 
+@dataclass(frozen=True, slots=True)
+class Contacts:
+    """The addresses of the sender and of devices that it has linked to. Only on extended links."""
+
+    contacts: tuple[Contact, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RevocationNotice:
+    """The root-signed revocation of the receiver, sent before the `Bye`. Only on extended links."""
+
+    statement: bytes
+
+
 Message: TypeAlias = (
     Hello
     | Buckets
@@ -178,6 +195,8 @@ Message: TypeAlias = (
     | Prune
     | Bye
     | DurableAck
+    | Contacts
+    | RevocationNotice
 )
 
 BYE_CHARS_MAX: Final = 200
@@ -190,7 +209,7 @@ def encode_message(message: Message) -> bytes:
     return len(body).to_bytes(4, "big") + body
 
 
-def _shape(message: Message) -> Sequence[Value]:
+def _shape(message: Message) -> Sequence[Value]:  # noqa: C901, PLR0912 - one case per message type
     shape: Sequence[Value]
     match message:
         case Hello():
@@ -229,6 +248,10 @@ def _shape(message: Message) -> Sequence[Value]:
             shape = [int(MessageType.BYE), reason[:BYE_CHARS_MAX]]
         case DurableAck(heights):
             shape = [int(MessageType.KEPT), [[log_id, seq] for log_id, seq in heights]]
+        case Contacts(contacts):
+            shape = [int(MessageType.CONTACTS), [contact_shape(contact) for contact in contacts]]
+        case RevocationNotice(statement):
+            shape = [int(MessageType.REVOKED), statement]
     return shape
 
 
@@ -268,8 +291,18 @@ def decode_message(frame: bytes) -> Message:
         case [MessageType.BYE, str(reason)] if len(reason) <= BYE_CHARS_MAX:
             message = Bye(reason)
         case _:
-            raise BadMessage(f"a message of type {shape[0]} does not have this shape")
+            message = _extension_message(shape)
     return message
+
+
+def _extension_message(shape: Sequence[object]) -> Message:
+    match shape:
+        case [MessageType.CONTACTS, list(contacts)] if len(contacts) <= limits.SHARED_CONTACTS_MAX:
+            return Contacts(tuple(map(parse_contact, contacts)))
+        case [MessageType.REVOKED, bytes(statement)] if len(statement) <= limits.ENTRY_BODY_BYTES_MAX:
+            return RevocationNotice(statement)
+        case _:
+            raise BadMessage(f"a message of type {shape[0]} does not have this shape")
 
 
 def _anti_entropy_message(shape: Sequence[object]) -> Message:

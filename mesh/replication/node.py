@@ -58,6 +58,8 @@ WRONG_ZONE: Final = "only from couriers and gateways"
 """The end of the reason with which another zone is refused, also by earlier releases."""
 PEER_SAID: Final = "the peer said: "
 """The prefix of a close reason that the peer sent."""
+REVOKED_SUFFIX: Final = " was revoked by the venue's authority"
+"""Follows the device's name in the reason of a `Bye`."""
 
 
 class UnsolicitedBatch(PeerError):
@@ -72,8 +74,8 @@ class TooManyWants(PeerError):
     """The peer has more requests in flight than the protocol allows."""
 
 
-def _revoked_reason(peer: DeviceCertificate) -> str:
-    return f"{peer.name} was revoked by the venue's authority"
+class MisdirectedRevocation(PeerError):
+    """The peer's revocation notice concerns another device."""
 
 
 class Node:
@@ -127,10 +129,16 @@ class Node:
                     return effects
             case events.Tick():
                 self._tick(now, effects)
-            case events.OwnAppended() | events.BatchImported() | events.ReadBackDone() | events.SignatureFailed():
+            case (
+                events.OwnAppended()
+                | events.BatchImported()
+                | events.ReadBackDone()
+                | events.SignatureFailed()
+                | events.RevocationImported()
+            ):
                 self._on_local_event(event, effects)
-            case events.LinkUp(link, peer):
-                self._link_up(link, peer, now, effects)
+            case events.LinkUp():
+                self._link_up(event, now, effects)
             case events.LinkSlow(link):
                 self._link_slow(link, now)
             case events.LinkDown(link):
@@ -198,7 +206,11 @@ class Node:
 
     def _on_local_event(
         self,
-        event: events.OwnAppended | events.BatchImported | events.ReadBackDone | events.SignatureFailed,
+        event: events.OwnAppended
+        | events.BatchImported
+        | events.ReadBackDone
+        | events.SignatureFailed
+        | events.RevocationImported,
         effects: list[Effect],
     ) -> None:
         match event:
@@ -210,6 +222,8 @@ class Node:
                 self._ingester.on_read_back(token, entries, effects)
             case events.SignatureFailed(log_id, seq):
                 self._ingester.distrust(log_id, seq, effects)
+            case events.RevocationImported(statement):
+                self._ingester.revoke(statement, effects)
 
     def _needs_no_request(self, log_id: bytes, target: Position, allow_detached: bool) -> bool:
         return self.frontier.holds(log_id, target, allow_detached) or self._admission.would_refuse(log_id, target)
@@ -286,11 +300,12 @@ class Node:
         effects.append(Send(link_id, messages.encode_message(messages.Bye(reason))))
         effects.append(events.Close(link_id, reason, blame_peer))
 
-    def _link_up(self, link_id: int, peer: DeviceCertificate, now: float, effects: list[Effect]) -> None:
-        self._links[link_id] = PeerState(peer, Session(self._root.venue_id), now, now)
+    def _link_up(self, event: events.LinkUp, now: float, effects: list[Effect]) -> None:
+        link_id, peer = event.link, event.peer
+        self._links[link_id] = PeerState(peer, Session(self._root.venue_id, is_extended=event.is_extended), now, now)
         self._timer_at = min(self._timer_at, now + KEEPALIVE_S)
         if peer.serial in self.revocations:
-            self._drop(link_id, _revoked_reason(peer), effects)
+            self._refuse_revoked(link_id, effects)
         elif not self._adopts_zone_of(peer):
             self._send_hello(link_id, plain_zone(self.zone), effects)
 
@@ -316,7 +331,20 @@ class Node:
             effect for effect in effects if not isinstance(effect, events.Serve) or effect.link not in revoked_links
         ]
         for link_id in sorted(revoked_links):
-            self._drop(link_id, _revoked_reason(self._links[link_id].peer), effects)
+            self._refuse_revoked(link_id, effects)
+
+    def _refuse_revoked(self, link_id: int, effects: list[Effect]) -> None:
+        link = self._links[link_id]
+        if link.session.is_extended:
+            notice = messages.RevocationNotice(self.revocations.holding(link.peer.serial)[0].body)
+            effects.append(Send(link_id, messages.encode_message(notice)))
+        self._drop(link_id, link.peer.name + REVOKED_SUFFIX, effects)
+
+    def _on_revocation_notice(self, body: bytes, effects: list[Effect]) -> None:
+        statement = parse_revocation(body, self._root)
+        if statement.serial != self._identity.serial:
+            raise MisdirectedRevocation("a revocation notice must concern its receiver")
+        self._ingester.revoke(statement, effects)
 
     def _forget(self, link_id: int) -> None:
         if self._links.pop(link_id, None) is not None:
@@ -378,6 +406,10 @@ class Node:
                 link.eager.discard(log_id)
             case messages.DurableAck():
                 self._durability.on_ack(link_id, message, link.peer)
+            case messages.Contacts(contacts):
+                effects.append(events.ContactsReceived(link_id, contacts))
+            case messages.RevocationNotice(body):
+                self._on_revocation_notice(body, effects)
             case messages.Bye(reason):
                 self._forget(link_id)
                 effects.append(events.Close(link_id, PEER_SAID + printable(reason), blame_peer=False))

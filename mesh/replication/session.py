@@ -4,6 +4,7 @@
   limited to `HELLO_FRAME_BYTES_MAX`.
 * After that, every other message is legal at any time, because anti-entropy can restart whenever digests differ.
 * A second hello, or anything after a bye, is a protocol violation.
+* An *extended* link, which both ends negotiated, also carries contacts, and a revocation even before the hello.
 
 No state survives the connection. :mod:`.node` interprets the messages.
 """
@@ -14,7 +15,7 @@ from enum import Enum, auto
 from typing import Final
 
 from mesh.errors import PeerError
-from mesh.limits import FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
+from mesh.limits import FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX, REVOCATION_FRAME_BYTES_MAX
 from mesh.replication import messages
 from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST
 
@@ -44,6 +45,11 @@ TRANSITIONS: Final[dict[tuple[SessionState, type[messages.Message]], SessionStat
     (SessionState.LIVE, messages.DurableAck): SessionState.LIVE,
     (SessionState.LIVE, messages.Bye): SessionState.CLOSED,
 }
+EXTENDED_TRANSITIONS: Final = TRANSITIONS | {
+    (SessionState.EXPECT_HELLO, messages.RevocationNotice): SessionState.EXPECT_HELLO,
+    (SessionState.LIVE, messages.RevocationNotice): SessionState.LIVE,
+    (SessionState.LIVE, messages.Contacts): SessionState.LIVE,
+}
 
 
 class UnexpectedMessage(PeerError):
@@ -61,7 +67,10 @@ class WrongVenue(PeerError):
 class Session:
     """An incremental parser for one link's incoming frames."""
 
-    def __init__(self, venue_id: bytes) -> None:
+    def __init__(self, venue_id: bytes, *, is_extended: bool = False) -> None:
+        self.is_extended = is_extended
+        self._transitions = EXTENDED_TRANSITIONS if is_extended else TRANSITIONS
+        self._first_bytes_max = REVOCATION_FRAME_BYTES_MAX if is_extended else HELLO_FRAME_BYTES_MAX
         self.state = SessionState.EXPECT_HELLO
         self._venue_id = venue_id
         self._buffer = bytearray()
@@ -97,7 +106,7 @@ class Session:
         if len(self._buffer) - start < 4:
             return None
         length = int.from_bytes(self._buffer[start : start + 4], "big")
-        limit = HELLO_FRAME_BYTES_MAX if self.state is SessionState.EXPECT_HELLO else FRAME_BYTES_MAX
+        limit = self._first_bytes_max if self.state is SessionState.EXPECT_HELLO else FRAME_BYTES_MAX
         if length > limit:
             raise FrameTooLarge(f"a frame of {length} bytes where at most {limit} are allowed")
         end = start + 4 + length
@@ -111,7 +120,7 @@ class Session:
         return max(1, 4 + int.from_bytes(self._buffer[:4], "big") - len(self._buffer))
 
     def _step(self, message: messages.Message) -> None:
-        next_state = TRANSITIONS.get((self.state, type(message)))
+        next_state = self._transitions.get((self.state, type(message)))
         if next_state is None:
             raise UnexpectedMessage(f"a {type(message).__name__} is not allowed while the link is {self.state.name}")
         if isinstance(message, messages.Hello) and message.venue_id != self._venue_id:

@@ -16,7 +16,9 @@ from mesh.core.codec import Value, encode
 from mesh.core.entry import ENTRY_VERSION, NO_PREV, SIGNATURE_BYTES, SIGNATURE_DOMAIN, Position, decode_entry, entry_id
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.revocation import sign_revocation
 from mesh.limits import BATCH_ENTRIES_MAX, BUCKETS_COUNT, ENTRY_BODY_BYTES_MAX, HOPS_MAX, TIME_MS_MAX
+from mesh.replication.contacts import Contact
 from mesh.replication.frontier import DetachedSegment, LogSummary
 from mesh.replication.messages import (
     Announce,
@@ -24,6 +26,7 @@ from mesh.replication.messages import (
     BucketLogs,
     Buckets,
     Bye,
+    Contacts,
     Digest,
     DurableAck,
     FrontierPart,
@@ -31,6 +34,7 @@ from mesh.replication.messages import (
     Message,
     Missing,
     Prune,
+    RevocationNotice,
     SummaryRequest,
     TransferPlan,
     Want,
@@ -367,6 +371,12 @@ def messages(world: World) -> list[tuple[str, Message]]:
         ("bye", Bye("another link to you is open")),
         ("kept", DurableAck(((log.log_id, 3),))),
         ("kept, all that both hellos cover", DurableAck(())),
+        ("contacts", Contacts((Contact(BAR_B.certificate.node, "north", (("192.0.2.8", 7420), ("fe80::8", 7420))),))),
+        ("contact of a gateway", Contacts((Contact("00" * 8, "", (("192.0.2.1", 65535),), is_gateway=True),))),
+        (
+            "revoked",
+            RevocationNotice(sign_revocation(VENUE._key.sign, serial=BAR_A.certificate.serial, number=1, cut={})),
+        ),
     ]
 
 
@@ -420,6 +430,14 @@ def wire_vectors(world: World) -> Vector:
         ("digests of 4097 logs", [12, bytes(8), [bytes(16)] * 4097], "BadMessage"),
         ("tell with a digest of 15 bytes", [13, [bytes(15)]], "BadMessage"),
         ("tell of 4097 logs", [13, [bytes(16)] * 4097], "BadMessage"),
+        ("33 contacts", [14, [[bytes(8), "", False, [[bytes(4), 1]]]] * 33], "BadMessage"),
+        ("contact without an address", [14, [[bytes(8), "", False, []]]], "BadContact"),
+        ("contact with 5 addresses", [14, [[bytes(8), "", False, [[bytes(4), 1]] * 5]]], "BadContact"),
+        ("contact with a short node name", [14, [[bytes(7), "", False, [[bytes(4), 1]]]]], "BadContact"),
+        ("contact with a host name", [14, [[bytes(8), "", False, [["host", 1]]]]], "BadContact"),
+        ("contact with port 0", [14, [[bytes(8), "", False, [[bytes(4), 0]]]]], "BadContact"),
+        ("contact with port true", [14, [[bytes(8), "", False, [[bytes(4), True]]]]], "BadContact"),
+        ("revoked with text", [15, "revoked"], "BadMessage"),
     ]
     return {
         "valid": [{"name": name, "frame": encode_message(message).hex()} for name, message in messages(world)],

@@ -25,6 +25,7 @@ import mesh.core.succession
 import mesh.courier.parcels
 import mesh.entries.receipt_print
 import mesh.errors
+import mesh.replication.contacts
 import mesh.replication.events
 import mesh.replication.messages
 import mesh.views.wristbands.evidence
@@ -77,6 +78,7 @@ ERRORS: Final[dict[str, type[PeerError]]] = {
         mesh.core.codec,
         mesh.core.entry,
         mesh.core.fork,
+        mesh.replication.contacts,
         mesh.replication.messages,
         mesh.core.revocation,
         mesh.core.settlement_signature,

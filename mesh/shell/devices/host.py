@@ -18,7 +18,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
-from mesh.core.revocation import RevocationStatement
+from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.device.coverage import Coverage
 from mesh.device.writing import deferred_write, heights
 from mesh.ports import Application, Links, Store
@@ -113,6 +113,22 @@ class Host:
     @property
     def root(self) -> VenueRoot:
         return self.identity.root
+
+    @property
+    def is_revoked(self) -> bool:
+        """True once this device has seen its own root-signed revocation."""
+        return self.certificate.serial in self.node.revocations
+
+    async def apply_revocation(self, body: bytes) -> RevocationStatement:
+        """Verify, apply and durably store a revocation that arrived outside a log. Repeating it changes nothing.
+
+        Raises:
+            PeerError: It is malformed, or was not signed by the venue's root key.
+        """
+        statement = parse_revocation(body, self.root)
+        self.post(events.RevocationImported(statement))
+        await self._store_revocation(statement)
+        return statement
 
     def usage(self, lane: Lane) -> Usage:
         """Return this device's live quota usage in a lane."""
@@ -215,7 +231,7 @@ class Host:
 
     def _apply_effect(self, effect: events.Effect) -> None:
         match effect:
-            case events.Send() | events.Serve() | events.Close():
+            case events.Send() | events.Serve() | events.Close() | events.ContactsReceived():
                 if self.links is not None:
                     _apply_link_effect(self.links, effect)
             case events.Accepted():
@@ -302,9 +318,13 @@ class Host:
     def _on_revoked(self, statement: RevocationStatement) -> None:
         with self.application.changing:
             self.application.revoke(statement)
-        digest = hashlib.sha256(statement.body).digest()
-        self._spawn(self.write_own, partial(BatchStore.put_statement, digest=digest, body=statement.body))
+        self._spawn(self._store_revocation, statement)
         self.on_notice(notices.RevocationReceived(statement))
+
+    async def _store_revocation(self, statement: RevocationStatement) -> None:
+        digest = hashlib.sha256(statement.body).digest()
+        with trio.CancelScope(shield=True):  # It may be in no stored log, so it must survive an immediate shutdown.
+            await self.write_own(partial(BatchStore.put_statement, digest=digest, body=statement.body))
 
     async def _read_back(self, effect: events.ReadBack) -> None:
         chunks = [await self.read_entries(effect.log_id, segments) for segments in effect.pieces]
@@ -367,7 +387,9 @@ class Host:
                 self.post(events.Tick())
 
 
-def _apply_link_effect(links: Links, effect: events.Send | events.Serve | events.Close) -> None:
+def _apply_link_effect(
+    links: Links, effect: events.Send | events.Serve | events.Close | events.ContactsReceived
+) -> None:
     match effect:
         case events.Send(link, data):
             links.send(link, data)
@@ -375,6 +397,8 @@ def _apply_link_effect(links: Links, effect: events.Send | events.Serve | events
             links.serve(effect)
         case events.Close(link, reason, blame_peer):
             links.close(link, reason, blame_peer=blame_peer)
+        case events.ContactsReceived(link, contacts):
+            links.on_contacts(link, contacts)
 
 
 @asynccontextmanager

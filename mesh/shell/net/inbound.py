@@ -1,4 +1,4 @@
-"""Inbound connections: rate limits that keep a connection flood from delaying taps, and IPv6 listeners."""
+"""Inbound connections: rate limits that keep a flood from delaying taps, the default port, and IPv6."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import errno
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final
 
 import trio
 
@@ -13,6 +15,9 @@ from mesh.limits import ACCEPT_PAUSE_S, HANDSHAKE_PAUSE_S, HANDSHAKES_MAX
 from mesh.shell.net.discovery import ADDRESS_POLL_S
 from mesh.shell.net.mdns import own_addresses
 from mesh.shell.net.transport import BoundListeners, LinkTransport
+
+DEFAULT_PORTS: Final = range(7420, 7440)
+"""Apart from 7400, which operators pass to --listen, and from the ports of the other programs."""
 
 
 class HandshakeLimiter:
@@ -69,6 +74,21 @@ async def accept_connections(
     """Accept until cancelled. Handlers run in `nursery`, so they outlive the listeners."""
     listeners = [_RateLimitedListener(listener) for listener in bound.listeners]
     await trio.serve_listeners(handler, listeners, handler_nursery=nursery)
+
+
+async def listen_on_stable_port(transport: LinkTransport, host: str, previous_port: int) -> BoundListeners:
+    """Listen on the previous port if there is one, else on the first free default port, else on any.
+
+    A rehearsal on loopback has no firewall to pass, and leaves the default ports to the machine's real programs.
+    """
+    for port in filter(None, (previous_port, *(() if host.startswith("127.") else DEFAULT_PORTS))):
+        with suppress(OSError):
+            bound = await transport.listen(host, port)
+            if bound.is_pending:  # Reserve the port, or every program that waits for this address would choose it.
+                reserved = await transport.listen("127.0.0.1", port)
+                return BoundListeners([*bound.listeners, *reserved.listeners], port)
+            return bound
+    return await transport.listen(host, 0)
 
 
 async def listen_ipv6(

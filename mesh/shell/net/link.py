@@ -10,6 +10,7 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.device.outbox import LogTransfer, Outbox
+from mesh.replication.address_book import Route
 from mesh.replication.events import Received, Serve
 from mesh.replication.node import TIMED_OUT
 from mesh.replication.slow_links import SlowLinkDetector
@@ -39,6 +40,8 @@ class Link:
     peer: DeviceCertificate
     stream: trio.abc.Stream
     scope: trio.CancelScope
+    route: Route | None = None
+    is_extended: bool = False
     outbox: Outbox = field(default_factory=Outbox)
     _wake: trio.Event = field(default_factory=trio.Event)
     closing: str | None = None

@@ -18,21 +18,39 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DIAL_S_MAX, HANDSHAKE_S_MAX
+from mesh.replication.address_book import AddressBook
+from mesh.replication.contacts import Address, Contact
 from mesh.replication.events import LinkDown, LinkUp, Serve, ZoneChanged
 from mesh.replication.link_policy import Connection, LinkPolicy, Refused, create_overlay
 from mesh.replication.messages import Bye, encode_message
+from mesh.replication.node import REVOKED_SUFFIX
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
 from mesh.shell.net import discovery
 from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.net.duplicate_identity import DuplicateDetector
-from mesh.shell.net.inbound import HandshakeLimiter, accept_connections, follow_link_local, listen_ipv6
+from mesh.shell.net.inbound import (
+    HandshakeLimiter,
+    accept_connections,
+    follow_link_local,
+    listen_ipv6,
+    listen_on_stable_port,
+)
 from mesh.shell.net.link import GOODBYE_S, Link
-from mesh.shell.net.peer_manager import Address, DialResult, PeerManager, static_candidates
+from mesh.shell.net.peer_cache import PeerCache
+from mesh.shell.net.peer_manager import DialResult, PeerManager, static_candidates
 from mesh.shell.net.probe import answer_probe
-from mesh.shell.net.revocation_report import REVOKED_SUFFIX, RevocationReport
-from mesh.shell.net.tls import PROBE_PROTOCOL, SilentDisconnect, exchange_instances, negotiated_protocol
+from mesh.shell.net.revocation_report import RevocationReport
+from mesh.shell.net.routes import dialable_addresses, route_of
+from mesh.shell.net.tls import (
+    EXTENDED_PROTOCOL,
+    PROBE_PROTOCOL,
+    ForeignCertificate,
+    SilentDisconnect,
+    exchange_instances,
+    negotiated_protocol,
+)
 from mesh.shell.net.transport import BoundListeners, LinkTransport, TlsTransport
 
 OWN_NAME_PAUSE_S: Final = 2.0
@@ -63,6 +81,17 @@ class NetworkSettings:
     interfaces: tuple[str, ...] | None = None
     zone_bound: bool = False
     """Dial only within the current zone, and admit only couriers and gateways from others."""
+    has_stable_port: bool = False
+    """Instead of the port in `listen`, use a default one and keep it across restarts."""
+    is_transient: bool = False
+    """The port closes soon, as an office command's does, so peers should not remember it."""
+
+
+class _WrongDevice(Exception):
+    """Another device than the dialled one has the address now."""
+
+    def __init__(self, node: str) -> None:
+        self.node = node
 
 
 @dataclass(slots=True)
@@ -92,12 +121,14 @@ class Network:
     """The newest link test of each device, by serial number."""
     _duplicates: DuplicateDetector = field(init=False)
     _revocation: RevocationReport = field(default_factory=RevocationReport)
+    _cache: PeerCache = field(init=False)
 
     def __post_init__(self) -> None:
+        self._cache = PeerCache(self.device.identity)
         self._policy = LinkPolicy(self.device.certificate, self.device.node.revocations)
         self._duplicates = DuplicateDetector(self.device.certificate, self.report)
         self.device.alerts.add_source(self._duplicates.alerts)
-        self.device.alerts.add_source(self._revocation.alerts)
+        self.device.alerts.add_source(lambda: [] if self.device.is_revoked else self._revocation.alerts())
 
     # -- Links -----------------------------------------------------------------------------------------------------
 
@@ -120,7 +151,15 @@ class Network:
             self.links[link].close(reason)
 
     def on_ready(self, link: int) -> None:
-        self._notify_peer_manager(LinkReady(link, self.device.node.zone_of(link)))
+        zone, state, peers = self.device.node.zone_of(link), self.links.get(link), self._peer_manager
+        self._notify_peer_manager(LinkReady(link, zone))
+        # A bye that arrived together with the hello has already removed the link, and its zone, from the node.
+        if peers is not None and state is not None and state.route is not None and link in self.device.node.links:
+            peers.apply(peers.book.on_ready(link, state.peer.node, zone, state.route, is_extended=state.is_extended))
+
+    def on_contacts(self, link: int, contacts: tuple[Contact, ...]) -> None:
+        if (peers := self._peer_manager) is not None:
+            peers.apply(peers.book.on_contacts(link, contacts))
 
     def on_in_sync(self, link: int) -> None:
         self._notify_peer_manager(LinkInSync(link))
@@ -179,17 +218,23 @@ class Network:
             accept = partial(accept_connections, partial(self._run_link, transport, candidate=None), nursery)
             nursery.start_soon(accept, bound)
             nursery.start_soon(peer_manager.run)
+            peer_manager.apply(peer_manager.book.restore(self._cache.contacts))
             if self.settings.interfaces == (self.settings.listen.host,):
                 nursery.start_soon(
                     follow_link_local, transport, self.settings.listen.host, self.port, accept, self.report
                 )
             if self.settings.mdns:
+                nursery.start_soon(self._cache.run)
                 nursery.start_soon(self._discover, transport, peer_manager)
 
     async def _listen(self, transport: LinkTransport) -> BoundListeners:
         listen = self.settings.listen
         try:
-            bound = await transport.listen(listen.host, listen.port)
+            if self.settings.has_stable_port:
+                bound = await listen_on_stable_port(transport, listen.host, self._cache.port)
+                await self._cache.save_port(bound.port)
+            else:
+                bound = await transport.listen(listen.host, listen.port)
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 raise LocalError(
@@ -203,25 +248,38 @@ class Network:
 
     # -- One link --------------------------------------------------------------------------------------------------
 
-    async def _run_link(self, transport: LinkTransport, stream: trio.abc.Stream, candidate: str | None) -> DialResult:
-        """Authenticate a connection and run it until it ends. `candidate` is the dialled name, or None if inbound."""
+    async def _run_link(
+        self, transport: LinkTransport, stream: trio.abc.Stream, candidate: str | None, expected: str | None = None
+    ) -> DialResult:
+        """Authenticate a connection and run it until it ends.
+
+        `candidate` is the dialled name, or None if inbound. `expected` is the only node that may answer, if any.
+        """
         scope = trio.CancelScope()
         link: Link | None = None
         node: str | None = None
         try:
             with scope:
-                peer, instance = await self._authenticate(transport, stream, scope, dialled=candidate is not None)
+                peer, instance = await self._authenticate(
+                    transport, stream, scope, dialled=candidate is not None, expected=expected
+                )
                 node = peer.node
                 if negotiated_protocol(stream) == PROBE_PROTOCOL:
                     await self._answer_probe(stream, peer, scope)
                 elif link := await self._admit(stream, Connection(peer, instance, candidate), scope):
                     await link.run(self.device)
+                    if peer.serial in self.device.node.revocations:
+                        await _drain(stream)
+        except _WrongDevice as other:
+            return DialResult(linked=False, node=other.node, is_misdirected=True)
         except SilentDisconnect:
             pass  # A port monitor.
         except (PeerError, trio.TooSlowError) as error:
             self.refused += 1
             reason = "the handshake timed out" if isinstance(error, trio.TooSlowError) else str(error)
             self.report(f"a connection was refused: {reason}")
+            if isinstance(error, ForeignCertificate):
+                return DialResult(linked=False, is_misdirected=True)
         finally:
             if link is not None:
                 self._on_link_ended(link)
@@ -253,12 +311,22 @@ class Network:
             and NEWER_LINK not in reason
         ):
             self.report(f"cannot connect to {link.peer.name}: {describe_close_reason(reason)}")
-        self._notify_peer_manager(closed)
+        if (peers := self._peer_manager) is not None:
+            peers.book.on_closed(link.number)
+            peers.handle(closed)
+            if link.peer.serial in self.device.node.revocations:
+                peers.apply(peers.book.on_revoked(link.peer.node))
         if not self.links:
             self._no_links.set()
 
     async def _authenticate(
-        self, transport: LinkTransport, stream: trio.abc.Stream, scope: trio.CancelScope, *, dialled: bool
+        self,
+        transport: LinkTransport,
+        stream: trio.abc.Stream,
+        scope: trio.CancelScope,
+        *,
+        dialled: bool,
+        expected: str | None = None,
     ) -> tuple[DeviceCertificate, bytes | None]:
         """Perform the handshake and return the peer's certificate and instance id."""
         if not dialled and self._handshakes.add(scope):
@@ -269,6 +337,8 @@ class Network:
                 if not dialled:
                     await self._handshakes.wait_turn()
                 peer = await transport.authenticate(stream)
+                if expected not in {None, peer.node}:
+                    raise _WrongDevice(peer.node)  # Going on would replace any link that this peer has to us.
                 instance = await exchange_instances(stream, self._duplicates.instance)
             self._duplicates.connected(peer, instance)
             return peer, instance
@@ -292,9 +362,12 @@ class Network:
         if decision.replaces is not None:
             self._disconnect(decision.replaces.link, decision.replaces.reason)
         self._last_link_number = number
-        link = self.links[number] = Link(number, connection.peer, stream, scope)
+        listen, is_extended = self.settings.listen, negotiated_protocol(stream) == EXTENDED_PROTOCOL
+        interfaces = self.settings.interfaces if listen.is_wildcard else (listen.host,)
+        route = route_of(stream, self.port, interfaces, is_outbound=connection.candidate is not None)
+        link = self.links[number] = Link(number, connection.peer, stream, scope, route, is_extended)
         self._notify_peer_manager(decision.opened)
-        self.device.post(LinkUp(number, connection.peer))
+        self.device.post(LinkUp(number, connection.peer, is_extended))
         return link
 
     # -- Finding peers ---------------------------------------------------------------------------------------------
@@ -311,10 +384,16 @@ class Network:
         )
 
         async def dial(candidate: str, address: Address) -> DialResult:
-            stream = await _connect(transport, address)
-            return DialResult(linked=False) if stream is None else await self._run_link(transport, stream, candidate)
+            if (stream := await _connect(transport, address)) is None:
+                return DialResult(linked=False)
+            return await self._run_link(transport, stream, candidate, None if candidate in addresses else candidate)
 
-        return PeerManager(overlay, dial, self._disconnect, addresses, nursery)
+        own = Contact(overlay.node, overlay.zone, (), overlay.is_gateway)
+        book = AddressBook(own, discovers=self.settings.mdns, is_transient=self.settings.is_transient)
+        resolve = partial(dialable_addresses, self.settings.interfaces)
+        return PeerManager(
+            overlay, dial, self._disconnect, addresses, nursery, book, resolve, self.send, self._cache.update
+        )
 
     def _notify_peer_manager(self, event: Event) -> None:
         if self._peer_manager is not None:
@@ -369,8 +448,13 @@ async def _connect(transport: LinkTransport, address: Address) -> trio.abc.Strea
 
 
 async def _reject(stream: trio.abc.Stream, reason: str) -> None:
-    """Send a `Bye` and drain the stream, because closing with unread data could reset it before delivery."""
     with trio.move_on_after(GOODBYE_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
         await stream.send_all(encode_message(Bye(reason)))
+        await _drain(stream)
+
+
+async def _drain(stream: trio.abc.Stream) -> None:
+    """Discard input until the peer closes. Closing with unread data could reset the stream before ours is delivered."""
+    with trio.move_on_after(GOODBYE_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
         while await stream.receive_some():
             pass

@@ -1,22 +1,22 @@
 """The I/O driver of the peer selection policy in :mod:`mesh.replication.overlay`.
 
-The policy deals in candidate names. This module maps them to addresses, dials them and runs the policy's timer.
+The policy deals in candidate names. This module looks them up in the address book, dials them and runs the timer.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 import trio
 
+from mesh.replication.address_book import AddressBook, Effect, Share
+from mesh.replication.contacts import Address, Contact
+from mesh.replication.messages import encode_message
 from mesh.replication.overlay import Overlay
-from mesh.replication.overlay_events import CandidateFound, CandidateLost, Dial, DialFailed, Drop, Event, Tick
+from mesh.replication.overlay_events import Dial, DialFailed, Drop, Event, Tick
 from mesh.shell.net.discovery import PeerFound
-
-Address: TypeAlias = tuple[str, int]
-"""Host and port."""
+from mesh.shell.net.routes import without_scope
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +25,8 @@ class DialResult:
 
     linked: bool
     node: str | None = None
+    is_misdirected: bool = False
+    """True if a device other than the expected one responded, of this venue or another."""
 
 
 @dataclass(slots=True)
@@ -37,8 +39,13 @@ class PeerManager:
     drop: Callable[[int, str], None]
     """Closes a link, given its number and a reason."""
     addresses: dict[str, Sequence[Address]]
-    """Candidate name -> its addresses."""
+    """The static peers' addresses, by candidate name."""
     nursery: trio.Nursery
+    book: AddressBook
+    resolve: Callable[[Address], list[Address]]
+    """See :meth:`AddressBook.addresses`."""
+    send: Callable[[int, bytes], None]
+    save: Callable[[tuple[Contact, ...]], None]
     _nodes: dict[str, str] = field(default_factory=dict)
     """mDNS service name -> node name."""
     _changed: trio.Event = field(default_factory=trio.Event)
@@ -66,24 +73,34 @@ class PeerManager:
                     self.drop(link, reason)
         self._changed.set()
 
+    def apply(self, effects: Sequence[Effect]) -> None:
+        """Carry out the effects of a call to the address book."""
+        for effect in effects:
+            if isinstance(effect, Share):
+                self.send(effect.link, encode_message(effect.message))
+            else:
+                self.handle(effect)
+        self.save(self.book.confirmed())
+
     def on_discovered(self, peer: PeerFound) -> None:
         self._nodes[peer.name] = peer.node
-        self.addresses[peer.node] = [(address, peer.port) for address in peer.addresses]
-        self.handle(CandidateFound(peer.node, peer.zone, peer.is_gateway))
+        addresses = tuple((address, peer.port) for address in peer.addresses)
+        self.apply(self.book.on_discovered(Contact(peer.node, peer.zone, addresses, peer.is_gateway)))
 
     def on_lost(self, name: str) -> None:
-        """Forget a peer that is no longer announced. An existing link stays open."""
+        """Forget an announcement. An existing link stays open."""
         node = self._nodes.pop(name, None)
         if node is not None:
-            del self.addresses[node]
-            self.handle(CandidateLost(node))
+            self.apply(self.book.on_lost(node))
 
     async def _dial(self, candidate: str) -> None:
         node = None
-        for address in self.addresses.get(candidate, ()):
+        for address in self.addresses.get(candidate) or self.book.addresses(candidate, self.resolve):
             result = await self.dial(candidate, address)
             if result.linked:
                 return
+            if result.is_misdirected:
+                self.apply(self.book.on_wrong_address(candidate, (without_scope(address[0]), address[1]), result.node))
             node = result.node or node
             if node == candidate:
                 break  # The device answered; its other addresses would give the same result.

@@ -10,11 +10,9 @@ from typing import Final
 import trio
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.replication.node import PEER_SAID
+from mesh.replication.node import PEER_SAID, REVOKED_SUFFIX
 from mesh.shell.system.alerts import Alert
 
-REVOKED_SUFFIX: Final = " was revoked by the venue's authority"
-"""Follows the device's name in the reason of a `Bye`."""
 WARNING_S: Final = 3600.0
 """How long the warning lasts after the latest report."""
 

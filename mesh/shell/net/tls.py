@@ -28,6 +28,8 @@ from mesh.shell.system.pem import load_cert_chain
 
 LINK_PROTOCOL: Final = "tapmesh/3+instance"
 """The ALPN name of a link that starts with an instance id in each direction. Earlier releases negotiate no name."""
+EXTENDED_PROTOCOL: Final = "tapmesh/3+contacts"
+"""Like `LINK_PROTOCOL`, and the link also carries peers' addresses and revocation notices."""
 PROBE_PROTOCOL: Final = "tapmesh/3+probe"
 """The ALPN name of a link test by `tapmesh doctor`."""
 INSTANCE_BYTES: Final = 16
@@ -41,6 +43,10 @@ class NoPeerCertificate(PeerError):
 
 class HandshakeRefused(PeerError):
     """The handshake failed: wrong venue, wrong protocol, missing certificate or broken connection."""
+
+
+class ForeignCertificate(HandshakeRefused):
+    """The peer's certificate was not issued by this venue."""
 
 
 def server_context(identity: Identity) -> ssl.SSLContext:
@@ -66,7 +72,8 @@ async def handshake(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoot
     try:
         await stream.do_handshake()
     except trio.BrokenResourceError as error:
-        raise HandshakeRefused(_describe_failure(error)) from error
+        is_foreign = isinstance(error.__cause__, ssl.SSLCertVerificationError)
+        raise (ForeignCertificate if is_foreign else HandshakeRefused)(_describe_failure(error)) from error
     return peer_certificate(stream, root)
 
 
@@ -77,17 +84,19 @@ def negotiated_protocol(stream: trio.abc.Stream) -> str | None:
 
 async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | None:
     """Send this process's instance id and return the peer's, or None if the connection does not carry them."""
-    if negotiated_protocol(stream) != LINK_PROTOCOL:
+    if negotiated_protocol(stream) not in {EXTENDED_PROTOCOL, LINK_PROTOCOL}:
         return None
+    # A client leaves at this point if it expected another device at this address.
+    failure = SilentDisconnect if isinstance(stream, TlsStream) and stream.server_side else HandshakeRefused
     received = b""
     try:
         await stream.send_all(own)
         while len(received) < INSTANCE_BYTES:
             if not (data := await stream.receive_some(INSTANCE_BYTES - len(received))):
-                raise HandshakeRefused("the connection was closed during the handshake")
+                raise failure("the connection was closed during the handshake")
             received += data
     except trio.BrokenResourceError as error:
-        raise HandshakeRefused(_describe_failure(error)) from error
+        raise failure(_describe_failure(error)) from error
     return received
 
 

@@ -16,8 +16,15 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.discovery import DiscoveryEvent, NodeAnnouncement, discovery
-from mesh.shell.net.listeners import open_listeners
-from mesh.shell.net.tls import LINK_PROTOCOL, PROBE_PROTOCOL, client_context, handshake, server_context
+from mesh.shell.net.listeners import PendingListener, open_listeners
+from mesh.shell.net.tls import (
+    EXTENDED_PROTOCOL,
+    LINK_PROTOCOL,
+    PROBE_PROTOCOL,
+    client_context,
+    handshake,
+    server_context,
+)
 from mesh.shell.net.tls_stream import TlsListener, TlsStream
 
 
@@ -25,6 +32,8 @@ from mesh.shell.net.tls_stream import TlsListener, TlsStream
 class BoundListeners:
     listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]
     port: int
+    is_pending: bool = False
+    """True if the machine lacks the address so far, so that the port is not bound yet."""
 
 
 class LinkTransport(Protocol):
@@ -51,13 +60,13 @@ class TlsTransport:
         self._root = identity.root
         self._server = server_context(identity)
         self._client = client_context(identity)
-        self._server.set_alpn_protocols([LINK_PROTOCOL, PROBE_PROTOCOL])
-        self._client.set_alpn_protocols([LINK_PROTOCOL])
+        self._server.set_alpn_protocols([EXTENDED_PROTOCOL, LINK_PROTOCOL, PROBE_PROTOCOL])
+        self._client.set_alpn_protocols([EXTENDED_PROTOCOL, LINK_PROTOCOL])
 
     async def listen(self, host: str, port: int) -> BoundListeners:
         listeners, port = await open_listeners(host, port, self._report, backlog=HANDSHAKES_MAX)
         secured = [TlsListener(listener, self._server) for listener in listeners]
-        return BoundListeners(secured, port)
+        return BoundListeners(secured, port, isinstance(listeners[0], PendingListener))
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
         return TlsStream(await trio.open_tcp_stream(host, port), self._client, server_side=False)

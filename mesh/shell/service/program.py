@@ -111,11 +111,16 @@ class ProgramOptions:
     own_catalogue: Mapping[str, str] | None = None
     """The venue's own translation, for the courier page. It is not an option either."""
 
-    def settings(self) -> NetworkSettings:
-        """Return the network settings. Without --listen, use a free port on the chosen interface or on all."""
+    def settings(self, *, one_shot: bool = False) -> NetworkSettings:
+        """Return the network settings. Without --listen, a program keeps a default port, and a command takes any."""
+        # A courier in a rehearsal leaves its port behind with its zone.
+        is_transient = one_shot or (self.separate_zones and self.program == "courier")
+        has_stable_port = self.listen is None and not is_transient
         listen = self.listen or Endpoint(self.interface or EVERY_INTERFACE, 0)
         interfaces = None if self.interface is None else (self.interface,)
-        return NetworkSettings(listen, self.peers, self.mdns, interfaces, self.separate_zones)
+        return NetworkSettings(
+            listen, self.peers, self.mdns, interfaces, self.separate_zones, has_stable_port, is_transient
+        )
 
 
 class EndpointType(click.ParamType[Endpoint]):
@@ -150,7 +155,9 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option("--dir", "directory", type=directory, required=True, help="Device directory."),
         click.option("--zone", help="Zone (bar area) of this device; optional if the venue has only one."),
         click.option(
-            "--listen", type=endpoint, help="Address to listen on [default: any port, on --interface or on all]."
+            "--listen",
+            type=endpoint,
+            help="Address to listen on [default: the port used last time, or the first free one from 7420].",
         ),
         click.option(
             "--peer", "peers", type=endpoint, multiple=True, help="Also connect to this peer address; repeatable."
@@ -158,7 +165,11 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--network/--no-network", default=True, help="Connect to other devices of the venue [default: yes]."
         ),
-        click.option("--mdns/--no-mdns", default=True, help="Find other devices on the local network [default: yes]."),
+        click.option(
+            "--mdns/--no-mdns",
+            default=True,
+            help="Find other devices by mDNS and at saved or shared addresses [default: yes].",
+        ),
         click.option(
             "--separate-zones/--no-separate-zones",
             default=False,
@@ -253,7 +264,7 @@ def run_program(
         emit_ready: False if the body calls :meth:`Program.emit_ready` itself.
         prepare: A hook that runs after the device is opened and before networking starts.
         output: A replacement for the default event writer.
-        one_shot: Write output synchronously instead of queueing it.
+        one_shot: Write output synchronously instead of queueing it, and leave the default ports to other programs.
     """
     if not one_shot:
         queue_standard_output(as_json=options.as_json)
@@ -261,7 +272,7 @@ def run_program(
 
     async def main() -> None:
         async with open_monitor(options.metrics, options.program, options.directory, output) as monitor:
-            await _run(options, body, output, monitor, role=role, ready=emit_ready, prepare=prepare)
+            await _run(options, body, output, monitor, role=role, ready=emit_ready, prepare=prepare, one_shot=one_shot)
 
     trio.run(main)
 
@@ -275,6 +286,7 @@ async def _run(
     role: Role | None,
     ready: bool,
     prepare: PrepareHook,
+    one_shot: bool,
 ) -> None:
     require_network(role, network=options.network)
     warning = clock_warning(time.time())
@@ -293,7 +305,9 @@ async def _run(
         await prepare(device, output)
         if not device.certificate.roles & SELLING:  # A new log would make a closed bar count as open.
             await announce_upgrade(device)
-        network = Network(device, options.settings(), lambda text: output.emit("note", text, text=text))
+        network = Network(
+            device, options.settings(one_shot=one_shot), lambda text: output.emit("note", text, text=text)
+        )
         notices = device.subscribe()
         async with trio.open_nursery() as nursery:
             send, typed = trio.open_memory_channel[str](0)

@@ -30,6 +30,7 @@ from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
 from mesh.ports import Links
+from mesh.replication.contacts import Contact
 from mesh.replication.events import Serve
 from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import Device
@@ -147,6 +148,9 @@ class MonitoredLinks:
 
     def on_ready(self, link: int) -> None:
         self._inner.on_ready(link)
+
+    def on_contacts(self, link: int, contacts: tuple[Contact, ...]) -> None:
+        self._inner.on_contacts(link, contacts)
 
     def on_in_sync(self, link: int) -> None:
         self._inner.on_in_sync(link)

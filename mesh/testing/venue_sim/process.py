@@ -218,7 +218,7 @@ class SimProcess:
                 self._on_link_progress(effect, link)
             case events.Note(text):
                 self.notes.append(text)
-            case events.PeerPlan():
+            case events.PeerPlan() | events.ContactsReceived():
                 pass
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync, link: int) -> None:

@@ -126,6 +126,12 @@ class Host:
         finally:
             subprocess.run(nft, input="delete table inet partition\n", text=True, check=True, timeout=DEADLINE_S)
 
+    def block_mdns(self) -> None:
+        """Drop incoming mDNS. Unlike :meth:`Lan.block_multicast`, this leaves IPv6 neighbour discovery working."""
+        rules = "table inet mdns {\n chain input { type filter hook input priority 0; udp dport 5353 drop; }\n}\n"
+        nft = [*self.namespace.inside, "nft", "--file", "-"]
+        subprocess.run(nft, input=rules, text=True, check=True, timeout=DEADLINE_S)
+
     def take_address(self, address: str) -> None:
         """Replace the IPv4 address, as a new DHCP lease would."""
         self.lose_address()

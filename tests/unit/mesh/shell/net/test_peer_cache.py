@@ -1,0 +1,81 @@
+"""The saved port and addresses."""
+
+import os
+import shutil
+
+import pytest
+import trio
+
+from mesh.core.kinds import Role
+from mesh.limits import CONFIRMED_CONTACTS_MAX, CONTACT_ADDRESSES_MAX, PEER_CACHE_BYTES_MAX, ZONE_CHARS_MAX
+from mesh.replication.contacts import Contact
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net import peer_cache
+from mesh.shell.net.peer_cache import PEERS_FILE, PeerCache
+from mesh.shell.net.routes import dialable_addresses
+from tests.support.factory import Venue
+
+ADDRESSES = tuple((f"fe80::{number + 1}", 65535) for number in range(CONTACT_ADDRESSES_MAX))
+CONTACTS = tuple(Contact(f"{number:016x}", "z" * ZONE_CHARS_MAX, ADDRESSES) for number in range(CONFIRMED_CONTACTS_MAX))
+
+
+def enrol(directory):
+    return load_identity(Venue("Cache").device(directory.name, Role.READER).write_directory(directory))
+
+
+async def saved(directory, contacts=CONTACTS[:1]):
+    cache = PeerCache(identity := enrol(directory))
+    cache.update(contacts)
+    await cache.save_port(7421)
+    return identity
+
+
+async def test_full_cache_is_restored_but_not_on_another_device(tmp_path):
+    cache, other = PeerCache(await saved(tmp_path / "a", CONTACTS)), enrol(tmp_path / "b")
+    assert (cache.port, cache.contacts) == (7421, CONTACTS)
+    shutil.copy(tmp_path / "a" / PEERS_FILE, other.directory)
+    assert (PeerCache(other).port, PeerCache(other).contacts) == (0, ())
+
+
+async def test_damage_is_never_an_error(tmp_path):
+    identity, path = await saved(tmp_path / "a"), tmp_path / "a" / PEERS_FILE
+    data = path.read_bytes()
+    for at in range(len(data)):
+        path.write_bytes(data[:at] + bytes([data[at] ^ 0xFF]) + data[at + 1 :])
+        assert 0 <= PeerCache(identity).port < 2**16
+    for damaged in (b"", data[:-1], bytes(PEER_CACHE_BYTES_MAX + 1)):
+        path.write_bytes(damaged)
+        assert PeerCache(identity).contacts == ()
+    path.unlink()
+    os.mkfifo(path)
+    assert PeerCache(identity).contacts == ()
+
+
+async def test_full_disk_keeps_the_previous_file(tmp_path):
+    identity = await saved(tmp_path / "a")
+    (identity.directory / f".{PEERS_FILE}.partial").symlink_to("/dev/full")
+    await PeerCache(identity).save_port(7422)
+    assert PeerCache(identity).port == 7421
+
+
+async def test_an_hour_of_changes_takes_few_writes_and_the_last_is_saved(tmp_path, monkeypatch, autojump_clock):
+    writes = []
+
+    async def inline(write, *arguments):
+        writes.append(write(*arguments))
+
+    monkeypatch.setattr(peer_cache.trio.to_thread, "run_sync", inline)
+    cache = PeerCache(identity := enrol(tmp_path / "a"))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cache.run)
+        for contact in CONTACTS[:240]:
+            cache.update((contact,))
+            await trio.sleep(15)
+        nursery.cancel_scope.cancel()
+    assert len(writes) < 25
+    assert PeerCache(identity).contacts == (CONTACTS[239],)
+
+
+@pytest.mark.parametrize("host", ["224.0.0.251", "0.0.0.0", "::", "::ffff:7f00:1"])
+def test_address_that_names_no_peer_is_never_dialled(host):
+    assert dialable_addresses(None, (host, 7420)) == []
