@@ -41,6 +41,7 @@ from reader.program.warm_up import WarmUpResult, warm
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.register.recovery import open_recovery
 from reader.register.reply import notice_reply
+from reader.register.revocation import REVOKED, disarm_when_revoked
 from reader.screen.command_parser import normalise_command
 from reader.screen.dates import StatementTimes
 from reader.screen.displays import DisplayGroup, LineDisplay
@@ -115,6 +116,7 @@ async def serve(
             app.start_background_tasks(nursery)
             nursery.start_soon(recovery.run, attached.register.drawer, app.displays.show_reply)
             nursery.start_soon(partial(app.tap_loop.run, receive, has_antenna=equipment.takes_wristbands))
+            nursery.start_soon(disarm_when_revoked, device, send)
             report_stale_orders(stale_orders, app.displays.show_rejection, device.alerts)
             _report_missing_seller(program)
             await app.read_console(is_full_screen=screens.fills_terminal)
@@ -199,6 +201,8 @@ class _ReaderApp:
 
     def _obstacle(self) -> str | None:
         """Return why the register takes no new order, or None."""
+        if self._program.device.is_revoked:
+            return REVOKED
         return self._journal.storage.obstacle() or self._journal.quota.order_obstacle() or self._fiscal.obstacle()
 
     def _on_painted(self, tap_id: bytes, at_us: int) -> None:

@@ -29,6 +29,7 @@ from reader.register.own_sales import scan_own_entries
 from reader.register.quota import SalesQuota
 from reader.register.reissue import is_account_command, parse_account_command
 from reader.register.reply import RegisterReply
+from reader.register.revocation import REVOKED, starts_payment
 from reader.screen.command_parser import normalise_command, parse_command, parse_correction
 from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
@@ -90,6 +91,8 @@ class StaffInput:
         if isinstance(result, RegisterReply):
             return result
         command = result or await self._parse(line, origin.screen)
+        if self._device.is_revoked and starts_payment(command, self._live.machine):
+            raise RegisterError(REVOKED)
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command, origin.screen)) is not None:
             raise RegisterError(obstacle)
         if isinstance(command, VoidLastSale):

@@ -69,6 +69,7 @@ from reader.wristbands.authorisation import (
     TapRefusal,
     TapRequest,
     authorise,
+    check_revocation,
     check_wristband,
 )
 from reader.wristbands.statement import statement_for_refusal
@@ -226,7 +227,7 @@ def _resolve_earlier_tap(
             case True, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON):
                 return _show_paid(state, intent, still_armed)
             case True, TornTapVerdict.NOT_WRITTEN if armed is None and torn_credits.is_committed_on_cancel(intent):
-                return _write_again(state, intent, read)
+                return None if check_revocation(context.device) else _write_again(state, intent, read)
             case False, TornTapVerdict.MOVED_ON if _needs_confirmation(intent):
                 asking = ConfirmingServed(intent, armed, read.began_us)
                 return notify(replace(state, phase=asking), TapNotice.ASK_SERVED, intent)
@@ -376,8 +377,9 @@ def _resume_torn_tap(state: TapState, intent: Intent, read: WristbandRead, conte
 
 
 def _retry_write(state: TapState, intent: Intent, read: WristbandRead, context: TapContext) -> Transition:
-    """Write the identical record again, unless the wristband has been blocked or cloned since."""
+    """Write the identical record again, unless the wristband was since blocked or cloned, or this device revoked."""
     refusal = check_wristband(read.presented, context.terms, context.name_of) if context.terms else None
+    refusal = refusal or check_revocation(context.device)
     if refusal is not None:
         return abort(state, Aborting(intent, AbortReason.DECLINED, refusal=refusal))
     return _write_again(state, intent, read)

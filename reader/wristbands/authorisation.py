@@ -193,7 +193,17 @@ def check_wristband(
     return _check_readable(presented, terms) or _check_standing(presented, terms, name_of) or presented.chip_refusal
 
 
+def check_revocation(device: AuthorisingDevice) -> TapRefusal | None:
+    """Refuse every write by a revoked device, which has no roles: other readers would decline that wristband."""
+    if device.roles:
+        return None
+    text, attendee = _("Use another reader: this one was revoked."), _("Please order at another bar.")
+    return TapRefusal(DeclineReason.NOT_THIS_DEVICES_ROLE, text, attendee)
+
+
 def _check_role(tap: TapRequest, device: AuthorisingDevice) -> TapRefusal | None:
+    if refusal := check_revocation(device):
+        return refusal
     needed = REQUIRED_ROLE[tap.operation]
     if needed in device.roles:
         return None

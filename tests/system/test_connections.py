@@ -235,3 +235,16 @@ async def test_zone_changes_and_reconnects_leak_nothing(bars):
             await bar.move("north")
             await until(lambda: bar.device.node.links)
         await until(lambda: all(count <= before[name] for name, count in resources().items()))
+
+
+async def test_unsigned_report_only_warns_and_a_signed_revocation_is_kept(bars):
+    async with running(bars[0].directory) as bar, running(bars[1].directory, bar) as peer:
+        await until(lambda: peer.device.node.links)
+        peer._disconnect(next(iter(peer.links)), "A was revoked by the venue's authority")
+        await until(bar.device.alerts.current)
+        assert [(alert.code, alert.blocking) for alert in bar.device.alerts.current()] == [("reported_revoked", False)]
+        assert not bar.device.is_revoked
+        await peer.device.apply_revocation(bars[0].device.venue.revocation(bars[0].device))
+        await until(lambda: bar.device.is_revoked)
+    async with open_device(bars[0].directory) as device:
+        assert [(alert.code, alert.blocking) for alert in device.alerts.current()] == [("revoked", True)]

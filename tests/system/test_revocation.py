@@ -100,7 +100,7 @@ def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: P
         assert "bar A" not in status(b)["links"]
         assert status(b)["revoked"] == ["bar A"]
         warnings = json.loads(run(TAPMESH, "status", "--dir", night.a.directory, "--json").stdout)["warnings"]
-        assert "reported_revoked" in [warning["code"] for warning in warnings]
+        assert "revoked" in [warning["code"] for warning in warnings]
 
         service = stack.enter_context(start_settlement(night.settlement.directory))
         gateway = stack.enter_context(night.forward(service.until("ready")["address"]))

@@ -32,6 +32,7 @@ from mesh.shell.devices import notices
 from mesh.shell.devices.faults import Faults
 from mesh.shell.devices.history import OwnHistory, note_missing_store
 from mesh.shell.devices.host import Host, open_host
+from mesh.shell.devices.own_revocation import revocation_alerts
 from mesh.shell.devices.prover import Prover
 from mesh.shell.devices.sealed_keys import load_link_seed, load_wristband_mac_key
 from mesh.shell.identity.keys import Identity, load_identity
@@ -123,6 +124,9 @@ class Device(Host):
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
         """This device's own connections to settlement services."""
+        self.alerts.add_source(
+            lambda: revocation_alerts(self.certificate, self.node.revocations, self.identity.directory)
+        )
         self.settlement: Callable[[], Awaitable[tuple[Json, list[Alert]]]] | None = None
         """Status hook, set by a gateway that runs the ledger: returns the ledger's state and its warnings."""
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None

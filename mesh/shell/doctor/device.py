@@ -21,6 +21,7 @@ import apsw
 from mesh.core.kinds import Role
 from mesh.core.text import format_count, printable
 from mesh.errors import LocalError, StorageError, TapmeshError
+from mesh.shell.devices.own_revocation import REVOKED_CODE, revocation_alerts
 from mesh.shell.devices.sealed_keys import MISSING_KEY_ALERT
 from mesh.shell.doctor.checks import (
     Diagnosis,
@@ -74,9 +75,8 @@ def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
         )
         checks = [Diagnosis("identity", Severity.GOOD, text, facts={**facts, "venue": identity.root.venue_id.hex()})]
         if isinstance(device.stored, StoreSummary) and certificate.serial in device.stored.revocations:
-            message = f"{certificate.name} was revoked by the office: peers refuse it, and its new sales are invalid"
-            todo = "hand it to the venue's office; a replacement needs new keys and another name"
-            checks.append(Diagnosis("trust", Severity.BAD, message, todo))
+            (alert,) = revocation_alerts(certificate, device.stored.revocations, directory)
+            checks.append(Diagnosis("trust", Severity.BAD, alert.text, alert.todo))
         elif isinstance(device.stored, StoreSummary) and device.stored.is_retired:
             message = f"{certificate.name} was retired by the office, and must not be used again"
             todo = "keep this directory, and enrol the device in a new one"
@@ -315,4 +315,5 @@ def _program_warnings(directory: Path) -> list[Diagnosis]:
             warning["todo"],
         )
         for warning in warnings
+        if warning["code"] != REVOKED_CODE  # The identity check reports it.
     ]

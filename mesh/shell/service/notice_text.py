@@ -9,6 +9,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.shell.devices import notices
 from mesh.shell.devices.device import Device
+from mesh.shell.devices.own_revocation import revocation_alerts
 from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.system.output import Json, Output
 from mesh.views.wristbands.evidence import SignedTap, verify_proof
@@ -78,6 +79,9 @@ def _emit_revocation(notice: notices.RevocationReceived, device: Device, output:
         f"that stay valid: {cutoff or 'none'}. Its other sales are kept and the bar is "
         f"paid{caveat if len(device.node.revocations.holding(statement.serial)) > 1 else ''}"
     )
+    if own:
+        (alert,) = revocation_alerts(device.certificate, device.node.revocations, device.identity.directory)
+        text += f". This device keeps its entries: {alert.todo}"
     output.emit(
         "revoked",
         text,

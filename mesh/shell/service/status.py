@@ -26,6 +26,7 @@ from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.progress import EntryDeficit, IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.devices.device import Device
+from mesh.shell.devices.own_revocation import revocation_alerts
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.identity.keys import Identity, read_device_certificates
 from mesh.shell.service.catch_up import backlog_alert, backlog_fields
@@ -402,6 +403,7 @@ def _stored_status(
     document = state.views.venue.document()
     own = _own_fields(at_risk, None if document is None else document.currency, now_ms, own_logs)
     alerts = quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
+    alerts += revocation_alerts(certificate, state.views.trust.revocations, directory)
     ledger: dict[str, Json] = {}
     if Role.SETTLEMENT in certificate.roles:
         for point in entry_points(group="tapmesh.status", name="settlement"):  # `mesh` does not import `gateway`.

@@ -60,6 +60,8 @@ async def test_bar_catches_up_in_one_visit_in_any_order_and_the_revoked_device_d
         assert serial in far.device.trust.revocations
         assert far.device.bundle_keys.current().generation == rotations + 2
     assert await assert_unreadable(office, "stolen", phone, sales) == {1}
+    async with office.running("stolen") as stolen:
+        assert stolen.device.is_revoked
 
 
 @pytest.mark.full

@@ -1,0 +1,46 @@
+"""Taps and payments that are under way when a register learns of its revocation."""
+
+import pytest
+
+from mesh.core.kinds import Operation
+from mesh.core.revocation import parse_revocation
+from reader.card import read_card
+from reader.display.lines import format_line
+from tests.support.register.checkout import EUR, greens, reds
+
+
+def revoke(world, bar):
+    bar._counter._identity.trust.revoke(parse_revocation(world.venue.revocation(bar.signer), world.venue.root))
+
+
+@pytest.mark.parametrize("operation", [Operation.SALE, Operation.TOP_UP])
+@pytest.mark.parametrize("is_torn", [False, True])
+def test_unwritten_wristband_is_left_usable(world, bar, operation, is_torn):
+    chip = world.chip(2000)
+    bar.ring(operation, 500)
+    if is_torn:
+        bar.hold(chip, torn_after=10)
+    revoke(world, bar)
+    assert "revoked" in format_line(reds(bar.hold(chip))[0], EUR)
+    assert not bar.taps and not bar.stored
+    other = world.counter("bar B")
+    other.sale(100)
+    assert greens(other.hold(chip))[0].balance_minor == 1900
+
+
+def test_tap_that_reached_the_wristband_is_recorded(world, bar):
+    chip = world.chip(2000)
+    bar.sale(500)
+    bar.hold(chip, away_after_write=True)
+    revoke(world, bar)
+    assert greens(bar.hold(chip)) and len(bar.taps) == 1
+
+
+def test_cancelled_reissue_is_not_written_afterwards(world, bar):
+    lost, new = world.chip(2000), world.chip(300)
+    bar.ring(Operation.REISSUE, 2000, read_card(tuple(lost.slots), world.keys_by_id).record.encode())
+    bar.hold(new, torn_after=10)
+    bar.cancel()
+    revoke(world, bar)
+    before = list(new.slots)
+    assert not greens(bar.hold(new)) and new.slots == before
