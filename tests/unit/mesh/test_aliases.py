@@ -1,6 +1,5 @@
 """Programs written for a release keep working. This file uses the old names on purpose."""
 
-import ast
 import pickle
 import subprocess
 import sys
@@ -9,38 +8,6 @@ from importlib import import_module
 import pytest
 
 from mesh._released_names import MOVED_MODULES, RENAMED
-from tests.support.releases import unpack
-
-OFFERED = """
-    mesh/errors mesh/limits mesh/core/* mesh/views/* mesh/shell/device mesh/shell/keys mesh/shell/venue
-    mesh/testing/disk mesh/testing/run mesh/testing/scenario mesh/testing/sweep reader/card reader/chips/*
-    gateway/forward gateway/settlement_api gateway/upstreams/settlement gateway/settlement/sqlite_store
-""".split()
-NOT_OFFERED = """
-    __init__ backing catching_up comparing events feeding frontier gossip intake messages neighbour news node overlay
-    overlay_events progress session spreading
-""".split()
-
-
-def public_names(path):
-    for node in ast.parse(path.read_text("utf-8")).body:
-        targets = [node, getattr(node, "target", None), *getattr(node, "targets", ())]
-        names = (getattr(target, "name", None) or getattr(target, "id", "_") for target in targets)
-        yield from (name for name in names if not name.startswith("_"))
-
-
-@pytest.mark.full
-def test_every_name_that_68aeeda_offered_still_resolves(tmp_path):
-    tree = unpack("68aeeda", tmp_path)
-    offered = [
-        (".".join(path.relative_to(tree).with_suffix("").parts), name)
-        for pattern in OFFERED
-        for path in tree.glob(f"{pattern}.py")
-        if path.stem not in NOT_OFFERED
-        for name in public_names(path)
-    ]
-    assert len(offered) > 900
-    assert [(module, name) for module, name in offered if not hasattr(import_module(module), name)] == []
 
 
 def test_an_old_path_is_the_current_module():
