@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import venv
 import zipfile
 
 import pytest
@@ -89,6 +90,15 @@ def test_readme_example_replicates_from_the_wheel_without_payment_modules(built,
     imported = {line.split()[-1] for line in alice.lines + bob.lines if line.startswith("import time:")}
     assert "mesh.shell.net.network" in imported
     assert [name for name in imported if f"{name}.".startswith(tuple(f"{one}." for one in PAYMENT_MODULES))] == []
+
+
+def test_type_checker_reads_the_annotations_in_the_wheel(built, tmp_path):
+    venv.create(tmp_path / "venv", symlinks=True)
+    (packages,) = tmp_path.glob("venv/lib/*/site-packages")
+    shutil.unpack_archive(*built.glob("*.whl"), packages, "zip")
+    program = "import gateway, reader; from mesh.node import open_node; reveal_type(open_node)"
+    mypy = (sys.executable, "-m", "mypy", "--strict", "--python-executable=venv/bin/python")
+    assert 'Revealed type is "def (' in output_of(*mypy, "-c", program, cwd=tmp_path)
 
 
 def test_package_installs_every_deployment_file(built):
