@@ -1,7 +1,7 @@
 """A fork server that starts commands with their modules already imported. Linux only.
 
 The tests start hundreds of programs, and imports cost each half a second of CPU time. Every pytest worker therefore has
-one server, which forks children with their own arguments, environment, directory and standard streams.
+one server per version, which forks children with their own arguments, environment, directory and standard streams.
 :mod:`tests.support.processes.programs` is the client::
 
     request     = JSON [module, name, arguments, environment, directory]
@@ -23,14 +23,28 @@ from contextlib import suppress
 from functools import cache
 from importlib import import_module
 from importlib.metadata import entry_points
+from pathlib import Path
 
 _REQUEST_BYTES_MAX = 1 << 20
+_DEFERRED_IMPORTS = {
+    "gateway.cli": ("gateway.own_ledger", "gateway.upstreams.http_client"),
+    "mesh.cli": ("mesh.commands.settings",),
+    "reader.cli": ("reader.program.run",),
+}
+"""Slow imports that a module's commands make only when they run."""
 
 
 @cache
 def _import_subcommand(name: str) -> None:
     for point in entry_points(group="tapmesh.commands", name=name):
         point.load()
+
+
+@cache
+def _import_deferred(module: str) -> None:
+    for name in _DEFERRED_IMPORTS[module]:
+        if Path(*name.split(".")).with_suffix(".py").exists():  # Releases have other modules.
+            import_module(name)
 
 
 def serve(requests: socket.socket) -> Callable[[], object]:
@@ -61,6 +75,8 @@ def serve(requests: socket.socket) -> Callable[[], object]:
         command: Callable[[], object] = getattr(import_module(module), name)
         if module == "mesh.cli" and arguments:
             _import_subcommand(arguments[0])
+        for loaded in sorted(_DEFERRED_IMPORTS.keys() & sys.modules.keys()):
+            _import_deferred(loaded)
         gc.freeze()  # Otherwise each child copies these objects' pages when it collects garbage.
         *streams, status_pipe = descriptors
         # Defer SIGCHLD until the child's status pipe is registered.

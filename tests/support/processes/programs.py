@@ -17,7 +17,6 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from functools import cache
 from pathlib import Path
 from tempfile import TemporaryFile
 from types import TracebackType
@@ -33,6 +32,7 @@ PORTS: Final = range(20_000, 32_000)
 PORT_SHARES: Final = 16
 WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 Line: TypeAlias = dict[str, Any]
+_fork_servers: dict[Path, tuple[socket.socket, subprocess.Popen[bytes]]] = {}
 
 
 def parse_event(text: str) -> Line:
@@ -47,11 +47,12 @@ def parse_event(text: str) -> Line:
 class Forked:
     """A subset of `subprocess.Popen` for a child of the fork server, :mod:`tests.support.processes.fork_server`."""
 
-    def __init__(self, command: str, arguments: Sequence[str], streams: Sequence[int]) -> None:
+    def __init__(self, command: str, arguments: Sequence[str], streams: Sequence[int], tree: Path = TREE) -> None:
         module, name = command.split(":")
-        request = json.dumps([module, name, arguments, dict(os.environ), str(Path.cwd())]).encode()
+        directory = Path.cwd() if tree == TREE else tree
+        request = json.dumps([module, name, arguments, _environment(tree), str(directory)]).encode()
         status_read, status_write = os.pipe()
-        requests, _ = _fork_server()
+        requests, _ = _fork_server(tree.resolve())
         socket.send_fds(requests, [request], [*streams, status_write])
         os.close(status_write)
         self._status = os.fdopen(status_read, encoding="ascii")
@@ -82,13 +83,29 @@ class Forked:
         self.send_signal(signal.SIGKILL)
 
 
-@cache
-def _fork_server() -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    """Start this worker's fork server. It exits when the returned socket is closed."""
-    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    with theirs:
-        command = [sys.executable, "-m", "tests.support.processes.fork_server", str(theirs.fileno())]
-        return ours, subprocess.Popen(command, cwd=TREE, stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()])
+def _environment(tree: Path) -> dict[str, str]:
+    """Return the environment for a program of `tree`. Another version finds only `tests` in this one."""
+    return dict(os.environ) if tree == TREE else {**os.environ, "PYTHONPATH": f"{tree}{os.pathsep}{TREE}"}
+
+
+def _fork_server(tree: Path) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+    """Return this worker's fork server for a version, starting it if need be. It exits when the socket is closed."""
+    if tree not in _fork_servers:
+        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        with theirs:
+            command = [sys.executable, "-m", "tests.support.processes.fork_server", str(theirs.fileno())]
+            server = subprocess.Popen(
+                command, cwd=tree, env=_environment(tree), stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()]
+            )
+        _fork_servers[tree] = ours, server
+    return _fork_servers[tree]
+
+
+def forked_cpu_s() -> float:
+    """Return the CPU time of the fork servers, and of their children that have exited."""
+    statistics = (Path(f"/proc/{server.pid}/stat").read_bytes() for _, server in _fork_servers.values())
+    ticks = sum(int(field) for line in statistics for field in line.rpartition(b")")[2].split()[11:15])
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def _start(
@@ -98,13 +115,13 @@ def _start(
 
     `tree` has the source of another version.
     """
-    if platform.system() == "Linux" and tree == TREE:
-        return Forked(command, arguments, streams)
+    if platform.system() == "Linux":
+        return Forked(command, arguments, streams, tree)
     module, name = command.split(":")
     # A shell's background jobs inherit an ignored SIGINT.
     restore_sigint = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
     code = f"{restore_sigint}; from {module} import {name}; {name}()"
-    environment = {**os.environ, "PYTHONPATH": str(tree)}
+    environment = _environment(tree)
     stdin, stdout, stderr = streams
     return subprocess.Popen(
         [sys.executable, "-c", code, *arguments], stdin=stdin, stdout=stdout, stderr=stderr, env=environment, cwd=tree
