@@ -18,12 +18,13 @@ from mesh.views.wristbands.cases import find_cases
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.decisions import Dispute, upload
 from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views
+from tests.support.tiers import seed_sweep
 
-SEEDS = [*range(12), *(pytest.param(seed, marks=pytest.mark.full) for seed in range(12, 60))]
+SEEDS = range(60)
 
 
 @pytest.mark.proves("C3")
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, quick=12))
 def test_decisions_converge_and_never_pay_twice(ledgers, seed, tmp_path):
     dispute = Dispute(seed)
     replica = dispute.replica()
@@ -62,7 +63,7 @@ def test_decisions_converge_and_never_pay_twice(ledgers, seed, tmp_path):
     assert_matches_views(books, views)
 
 
-@pytest.mark.parametrize("seed", SEEDS[::4])
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS[::4], quick=3))
 def test_backends_converge_on_the_ledgers_credits(seed, tmp_path):
     """A backend keeps the highest revision of each amount, from whichever gateway and at whatever stage it was sent."""
     dispute, revisions = Dispute(seed), defaultdict(dict)

@@ -19,13 +19,10 @@ from tests.support.histories.payouts import PaidOutHistory
 from tests.support.night.logs import HeldLogs
 from tests.support.night.reports import troubled_night
 from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views
+from tests.support.tiers import seed_sweep
 
 
-def seeds(quick, full):
-    return [*range(quick), *(pytest.param(seed, marks=pytest.mark.full) for seed in range(quick, full))]
-
-
-@pytest.mark.parametrize("seed", seeds(1, 5))
+@pytest.mark.parametrize("seed", seed_sweep(range(5), quick=1))
 def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, tmp_path):
     history = PaidOutHistory(seed)
     arrived = history.deliveries()
@@ -58,7 +55,7 @@ def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, tmp_path
             assert history_document(source, card) == history_document(replica.source, card)
 
 
-@pytest.mark.parametrize("seed", seeds(3, 16))
+@pytest.mark.parametrize("seed", seed_sweep(range(16), quick=3))
 def test_devices_and_the_night_report_agree_with_the_audit(seed):
     history = PaidOutHistory(seed)
     for arrived in (history.deliveries(0.7), complete := history.deliveries()):

@@ -98,7 +98,6 @@ def test_honest_logs_become_equal_at_every_node(seed: int) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.long
 @pytest.mark.proves("B2")
 @given(SEEDS)
 def test_forks_and_pieces_without_beginning_become_equal_proven_and_contested_everywhere(seed: int) -> None:

@@ -22,10 +22,7 @@ from tests.support.histories.decisions import upload
 from tests.support.histories.disputes import DisputedHistory
 from tests.support.histories.nights import document
 from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views
-
-
-def seeds(quick, full):
-    return [*range(quick), *(pytest.param(seed, marks=pytest.mark.full) for seed in range(quick, full))]
+from tests.support.tiers import seed_sweep
 
 
 def case_output(source, wristbands):
@@ -36,7 +33,7 @@ def case_output(source, wristbands):
     return cases, histories, text + [line for history in histories for line in cases_text.history_lines(history)]
 
 
-@pytest.mark.parametrize("seed", seeds(20, 150))
+@pytest.mark.parametrize("seed", seed_sweep(range(150), quick=10))
 def test_devices_agree_with_the_audit_in_any_order(seed):
     history = DisputedHistory(seed)
     replica = history.replica()
@@ -54,7 +51,7 @@ def test_devices_agree_with_the_audit_in_any_order(seed):
             assert 0 <= reimbursed_minor <= sum(max(0, -tap.delta_minor) for tap in account.counted)
 
 
-@pytest.mark.parametrize("seed", seeds(4, 40))
+@pytest.mark.parametrize("seed", seed_sweep(range(40), quick=4))
 def test_ledger_agrees_with_devices_and_the_audit(ledgers, seed, tmp_path):
     history = DisputedHistory(seed)
     replica, arrived = history.replica(), history.deliveries()
@@ -70,7 +67,7 @@ def test_ledger_agrees_with_devices_and_the_audit(ledgers, seed, tmp_path):
         assert case_output(source, wristbands) == case_output(replica.source, wristbands)
 
 
-@pytest.mark.parametrize("seed", seeds(2, 15))
+@pytest.mark.parametrize("seed", seed_sweep(range(15), quick=2))
 def test_backends_converge_on_the_audited_accounts(seed, tmp_path):
     """A backend keeps the highest revision of each amount, from whichever gateway and at whatever stage it was sent."""
     history, revisions = DisputedHistory(seed), defaultdict(dict)
@@ -89,7 +86,7 @@ def test_backends_converge_on_the_audited_accounts(seed, tmp_path):
     assert totals == accounts
 
 
-@pytest.mark.parametrize("seed", seeds(5, 40))
+@pytest.mark.parametrize("seed", seed_sweep(range(40), quick=5))
 def test_missing_writes_never_make_a_double_spend_of_one_wristband(seed):
     history = DisputedHistory(seed, is_empty=True)
     chip = history.chips[0]
@@ -99,7 +96,7 @@ def test_missing_writes_never_make_a_double_spend_of_one_wristband(seed):
         assert not build_views(history.deliveries(share)).cards.account(chip.card).conflicts
 
 
-@pytest.mark.parametrize("seed", seeds(5, 40))
+@pytest.mark.parametrize("seed", seed_sweep(range(40), quick=5))
 def test_credit_restores_the_balance_from_before_the_clone(seed):
     """The clone's first entries may arrive only after the decision."""
     history = DisputedHistory(seed, is_empty=True)

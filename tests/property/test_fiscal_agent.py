@@ -59,7 +59,7 @@ async def night(seed: int, directory: Path) -> None:
     assert [mark.receipt for mark in agent.marks.values()] == [SALES]
 
 
-@pytest.mark.parametrize("seeds", [range(first, first + 25) for first in range(0, 125, 25)], ids=str)
+@pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 125), marks=pytest.mark.soak)], ids=str)
 @pytest.mark.proves("S4.1", "S4.2", "S4.8", "S4.10")
 @pytest.mark.full
 def test_every_sale_is_declared_once_and_in_order(seeds: range, tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from tests.support.factory import Venue, Wristband
 from tests.support.histories.night import Evening, split_at_random
 from tests.support.night.logs import HeldLogs
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line
+from tests.support.tiers import seed_sweep
 
 
 def no_name(catalogue, product):
@@ -44,7 +45,7 @@ def assert_current(directory, held, scope=WHOLE_EVENT, nights=None):
     assert (found.hours, found.products) == (expected.hours, expected.products)
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 16))])
+@pytest.mark.parametrize("seed", seed_sweep(range(16), quick=2))
 def test_faulty_logs_that_grow_in_random_steps(tmp_path, seed):
     evening, rng = Evening(seed), Random(seed)
     lengths = dict.fromkeys(evening.logs, 1)

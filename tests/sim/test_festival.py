@@ -42,7 +42,6 @@ def holds(outcome: SimulationResult) -> None:
     assert outcome.fired["zone_down"] > 0
 
 
-@pytest.mark.long
 @pytest.mark.proves("S1.22", "S1.23")
 @pytest.mark.full
 def test_an_hour_with_zones_down_for_minutes_is_settled_exactly_once_and_no_tap_is_refused_for_it() -> None:

@@ -19,10 +19,11 @@ from mesh.testing.venue_sim.phones import SimChunkServer
 from mesh.testing.virtual.coroutines import run_coroutine, sleep
 from mesh.views.config.document import VenueConfigView
 from mesh.views.settlement.acknowledgements import AcknowledgementsView
+from tests.support.tiers import SEEDS_IN_CI, seed_sweep
+from tools.simulated_mutants import recorded_seeds
 
 SCENARIO = find_scenario("operator-actions")
 SEEDS = range(1, 31)
-QUICK_SEEDS = SEEDS[:2]
 SMALL = replace(
     SCENARIO,
     zones=(ZoneConfig("north", readers=0, gateways=1), ZoneConfig("forest", readers=1, tills=0, connected=False)),
@@ -44,16 +45,15 @@ def reported(outcome, check=Invariant.LIVENESS):
     return "\n".join(violation.sentence for violation in outcome.violations if violation.check is check)
 
 
-@pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=[] if seed in QUICK_SEEDS else pytest.mark.full) for seed in SEEDS]
-)
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=recorded_seeds(SCENARIO.name)))
 def test_operator_actions_violate_no_check(seed):
     assert play(SCENARIO, seed).violations == (), replay_command(SCENARIO.name, seed)
 
 
-def test_tested_seeds_draw_every_action_several_times():
-    performed = [name for seed in SEEDS for name in sample_scenario(SCENARIO, seed).actions]
-    assert min(performed.count(action.value) for action in OperatorAction) >= 5
+@pytest.mark.parametrize(("seeds", "times"), [(SEEDS[:SEEDS_IN_CI], 2), (SEEDS, 5)])
+def test_tested_seeds_draw_every_action_several_times(seeds, times):
+    performed = [name for seed in seeds for name in sample_scenario(SCENARIO, seed).actions]
+    assert min(performed.count(action.value) for action in OperatorAction) >= times
 
 
 @pytest.mark.full

@@ -132,7 +132,6 @@ def examine(world: World, totals: RecoveryTotals) -> None:
                 totals.wrong.append(f"write {place[1]} of {place[0].hex()} was seen again and is not reported")
 
 
-@pytest.mark.long
 @pytest.mark.proves("B6", "B8")
 @pytest.mark.full
 def test_recovery_reports_match_the_lost_disks() -> None:

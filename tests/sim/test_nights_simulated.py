@@ -9,13 +9,14 @@ from mesh.testing.run import play
 from mesh.testing.sweep import replay_command
 from mesh.views.night.completeness import DeviceProgress
 from mesh.views.night.report import DeviceState
+from tests.support.tiers import seed_sweep
 
 SCENARIO = find_scenario("three-nights")
 SEEDS = range(1, 21)
 
 
 @pytest.mark.proves("B7")
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in SEEDS[1:])])
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS))
 def test_complete_is_never_reported_while_a_sale_is_missing(seed):
     result = play(SCENARIO, seed)
     assert result.violations == (), replay_command(SCENARIO.name, seed)

@@ -10,11 +10,11 @@ from mesh.testing.people.manager import Remedy
 from mesh.testing.people.search import History, draw_history, run_history, shrink
 from mesh.testing.people.truth import Assertion
 from mesh.testing.people.venue import Layout
+from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 
 MUTANT_SEEDS = recorded_seeds("people")
 """When the episodes change, update them with `python -m tools.simulated_mutants --record`."""
-FULL_SEEDS, BLOCK = 400, 50
 TWO_TILLS = Layout(tills=2, bars=0, ceiling=100_00, copy_cap=150_00)
 DOUBLE_SPEND = (
     Step("top_up", amount=10_00),
@@ -36,11 +36,9 @@ def test_seeds_that_detect_the_mutants(seed):
     assert_no_violation(seed)
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("first", range(1, FULL_SEEDS, BLOCK))
-def test_many_seeds(first):
-    for seed in range(first, first + BLOCK):
-        assert_no_violation(seed)
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 401), quick=0))
+def test_many_seeds(seed):
+    assert_no_violation(seed)
 
 
 def test_a_seed_tells_the_same_story_every_time():

@@ -9,11 +9,11 @@ from mesh.testing.people.nights.event import Step
 from mesh.testing.people.nights.search import History, draw_history, run_history, shrink
 from mesh.testing.people.nights.truth import NightAssertion
 from mesh.views.night.remedies import Remedies
+from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 
 MUTANT_SEEDS = recorded_seeds("nights")
 """When the episodes change, update them with `python -m tools.simulated_mutants --record`."""
-FULL_SEEDS, BLOCK = 200, 25
 
 
 def assert_no_violation(seed):
@@ -30,11 +30,9 @@ def test_seeds_that_detect_the_mutants(seed):
     assert_no_violation(seed)
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("first", range(1, FULL_SEEDS, BLOCK))
-def test_many_seeds(first):
-    for seed in range(first, first + BLOCK):
-        assert_no_violation(seed)
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 201), quick=0))
+def test_many_seeds(seed):
+    assert_no_violation(seed)
 
 
 def test_a_seed_tells_the_same_story_every_time():

@@ -4,6 +4,7 @@ import pytest
 
 from mesh.testing.people.payouts.aftermath import PayoutStep
 from mesh.testing.people.payouts.search import History, draw_history, run_history
+from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 
 
@@ -18,10 +19,9 @@ def test_seeds_that_detect_the_mutants(seed):
     assert_no_violation(draw_history(seed))
 
 
-@pytest.mark.full
-def test_many_seeds():
-    for seed in range(1, 31):
-        assert_no_violation(draw_history(seed))
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 31), quick=0))
+def test_many_seeds(seed):
+    assert_no_violation(draw_history(seed))
 
 
 @pytest.mark.full

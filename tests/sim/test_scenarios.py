@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tomllib
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,8 +17,8 @@ from tests.sim.golden import PLAYED, committed
 
 FAILED: Final = Path(__file__).with_name("failed_seeds.toml")
 SEEDS: Final = range(1, 201)
-SEEDS_IN_EVERY_RUN: Final = range(1, 101)
-"""The full-chaos seeds in `make test-full`. `make soak` runs all of `SEEDS`."""
+SEEDS_IN_EVERY_RUN: Final = (1, 2, 3, 4, 5, 6, 8, 9, 11, 13, 17, 20, 36, 72)
+"""The full-chaos seeds in `make test-full`: the golden ones, and one for each other adversary."""
 SEEDS_IN_A_TEST: Final = 10
 """Each test runs its seeds sequentially; pytest runs the tests in parallel."""
 SOAK_SEEDS: Final = range(1_001, 2_001)
@@ -26,7 +27,7 @@ TRACE_CHANGED: Final = "a golden trace changed; if intended, run python -m tests
 OTHERS: Final = ("two-zones", "couriers-only", "slow-links", "one-bar", "tight-limits")
 
 
-def played(name: str, seeds: range) -> list[SimulationResult]:
+def played(name: str, seeds: Sequence[int]) -> list[SimulationResult]:
     """Run the seeds in this process and assert that they pass."""
     outcomes = []
     for seed in seeds:
@@ -64,18 +65,20 @@ def test_first_seed_of_full_chaos_violates_nothing_and_matches_its_golden_trace(
     assert are_golden("full-chaos", played("full-chaos", SEEDS[:1])), TRACE_CHANGED
 
 
-@pytest.mark.long
 @pytest.mark.proves("B8", "M4", "M5", "M6", "S1.16", "S1.17", "S1.18", "S1.19")
 @pytest.mark.parametrize(
-    "first",
+    "seeds",
     [
-        pytest.param(first, marks=[] if first in SEEDS_IN_EVERY_RUN else pytest.mark.soak)
-        for first in SEEDS[::SEEDS_IN_A_TEST]
+        pytest.param(SEEDS_IN_EVERY_RUN, marks=pytest.mark.full, id="every adversary"),
+        *(
+            pytest.param(range(first, first + SEEDS_IN_A_TEST), marks=pytest.mark.soak)
+            for first in SEEDS[::SEEDS_IN_A_TEST]
+        ),
     ],
+    ids=str,
 )
-@pytest.mark.full
-def test_ten_of_two_hundred_venues_in_full_chaos_violate_nothing(first: int) -> None:
-    outcomes = played("full-chaos", range(first, first + SEEDS_IN_A_TEST))
+def test_venues_in_full_chaos_violate_nothing(seeds: Sequence[int]) -> None:
+    outcomes = played("full-chaos", seeds)
     for outcome in outcomes:
         asked = sample_scenario(find_scenario("full-chaos"), outcome.seed)
         assert {kind for kind, count in outcome.fired.items() if count} >= set(asked.faults) | set(asked.adversaries)
@@ -94,7 +97,6 @@ def test_fifty_venues_with_every_adversary_at_once_violate_nothing() -> None:
     swept("bad-company", range(1, 51))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", OTHERS)
 @pytest.mark.full
 def test_ten_seeds_of_each_smaller_scenario_violate_nothing(name: str) -> None:

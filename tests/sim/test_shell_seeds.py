@@ -15,7 +15,8 @@ import pytest
 from mesh.testing.shell.invariants import DURABLE_BEFORE_VISIBLE
 from mesh.testing.shell.run import InvariantError, run_shell
 from reader.wristbands.authorisation import TapRefusal
-from tests.support.tiers import first_is_quick
+from tests.support.tiers import SEEDS_IN_CI, seed_sweep
+from tools.simulated_mutants import recorded_seeds
 
 GOLDEN: Final[dict[str, str]] = json.loads(Path(__file__).with_name("shell_golden.json").read_text(encoding="utf-8"))
 SEEDS: Final = range(1, 16)
@@ -23,10 +24,12 @@ SOAK_SEEDS: Final = range(100, 1_100)
 SOAK_AT_ONCE: Final = 50
 RESET_DURING_GOODBYE: Final = 27
 TORN_AT_TWO_BARS: Final = 811
+FOUND_BUGS: Final = (97, 857)
+"""Other seeds that found those two bugs."""
 
 
 @pytest.mark.proves("M4", "S1.17", "S1.18")
-@pytest.mark.parametrize("seed", first_is_quick(SEEDS))
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=(*FOUND_BUGS, *recorded_seeds("shell"))))
 def test_shell_seed_violates_no_invariant(seed: int) -> None:
     outcome = run_shell(seed)
     assert outcome.approvals > 0 and outcome.durability_checks > 0
@@ -68,5 +71,5 @@ def test_wristband_torn_at_two_bars_over_one_record_is_served_again() -> None:
 
 
 def test_three_seeds_have_distinct_golden_traces() -> None:
-    assert {int(seed) for seed in GOLDEN} < set(SEEDS)
+    assert {int(seed) for seed in GOLDEN} < set(SEEDS[:SEEDS_IN_CI])
     assert len(set(GOLDEN.values())) == len(GOLDEN) == 3

@@ -1,6 +1,19 @@
-"""Split a parameter sweep between `make test` and `make test-full`."""
+"""Split a parameter sweep between `make test`, `make test-full` and `make soak`."""
 
 import pytest
+
+SEEDS_IN_CI = 10
+
+
+def seed_sweep(seeds, *, quick=1, keep=()):
+    """Return `seeds` for `parametrize`: the first `quick` unmarked, the rest of ten `full`, and the others `soak`.
+
+    CI also runs the seeds in `keep`, such as those that have found a bug.
+    """
+    in_ci = {*seeds[:SEEDS_IN_CI], *keep}
+    slow = sorted({*seeds, *keep} - {*seeds[:quick]})
+    marked = (pytest.param(seed, marks=pytest.mark.full if seed in in_ci else pytest.mark.soak) for seed in slow)
+    return [*seeds[:quick], *marked]
 
 
 def first_is_quick(cases):

@@ -2,7 +2,6 @@
 
 import json
 import random
-import shutil
 
 import pytest
 
@@ -44,10 +43,11 @@ def edit_concurrently(seed, released):
     assert len(set.union(*replicas.values())) > 10
 
 
-@pytest.mark.parametrize("seeds", first_is_quick([range(3), range(3, 40)]), ids=str)
+@pytest.mark.parametrize(
+    "seeds", [*first_is_quick([range(3), range(3, 10)]), pytest.param(range(10, 40), marks=pytest.mark.soak)], ids=str
+)
 @pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_concurrent_edits_by_both_versions_merge_to_the_same_document(release, seeds, tmp_path):
-    shutil.copy(document_replica.__file__, unpack(release, tmp_path))
-    with Program("document_replica:serve", tree=tmp_path) as released:
+    with Program(f"{document_replica.__name__}:serve", tree=unpack(release, tmp_path / release)) as released:
         for seed in seeds:
             edit_concurrently(seed, released)
