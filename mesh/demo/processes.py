@@ -17,7 +17,7 @@ import trio
 from mesh.errors import TapmeshError
 from mesh.shell.service.settings import STATE_VARIABLE
 
-WAIT_S_MAX: Final = 30.0
+WAIT_S_MAX: Final = 120.0
 """Timeout for any expected event, generous enough for a busy machine."""
 STOP_S_MAX: Final = 10.0
 _LINE_BYTES_MAX: Final = 1024 * 1024

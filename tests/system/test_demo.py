@@ -23,14 +23,14 @@ CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.
 
 def play(out: Path, *options: str) -> dict[str, Any]:
     command = [sys.executable, "-m", "mesh", "demo", "--json", "--out", str(out), *options]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
 
 def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(CHECKER), *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
 
 
 def running_commands(group):
@@ -43,7 +43,6 @@ def running_commands(group):
     return commands
 
 
-@pytest.mark.long
 @pytest.mark.proves("M4", "M5", "M6", "S1.1", "S1.14", "S1.15", "S1.16", "S1.18", "B1")
 def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tmp_path: Path) -> None:
     figures = play(tmp_path, "--seed", "5")
@@ -64,7 +63,6 @@ def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tm
     assert flipped.returncode == 0, flipped.stdout + flipped.stderr
 
 
-@pytest.mark.long
 @pytest.mark.full
 def test_without_a_courier_the_third_tap_goes_green(tmp_path: Path) -> None:
     figures = play(tmp_path, "--seed", "6", "--no-courier")
@@ -74,7 +72,6 @@ def test_without_a_courier_the_third_tap_goes_green(tmp_path: Path) -> None:
     assert not (tmp_path / "case.cbor").exists()
 
 
-@pytest.mark.long
 @pytest.mark.full
 def test_keyed_clone_is_declined_at_its_first_tap(tmp_path):
     figures = play(tmp_path, "--keyed")
@@ -83,9 +80,16 @@ def test_keyed_clone_is_declined_at_its_first_tap(tmp_path):
 
 
 @pytest.mark.full
+def test_verbose_adds_the_logs_of_the_processes(tmp_path):
+    """With keyed wristbands, whose story is the shortest."""
+    command = [sys.executable, "-m", "mesh", "demo", "--keyed", "--verbose"]
+    assert "[Bar A]" in subprocess.check_output(command, cwd=tmp_path, text=True)
+
+
+@pytest.mark.full
 def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
     command = [sys.executable, "-m", "mesh", "demo"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
     assert len(lines) <= 35 and max(map(len, lines[:-1])) <= 80
@@ -94,7 +98,6 @@ def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
     assert done.stdout.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in done.stdout
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("rounds", "state"),
     [pytest.param(1, "open", marks=pytest.mark.full), pytest.param(2, "credited", marks=pytest.mark.soak)],

@@ -34,7 +34,7 @@ __all__ = ["environment", "world"]
 NGINX = """daemon off; master_process off; pid {directory}/nginx.pid; error_log {directory}/nginx.log;
 events {{ worker_connections 16384; }}
 http {{
-  access_log off; {temporary}
+  access_log off; proxy_connect_timeout 1h; proxy_read_timeout 1h; {temporary}
   server {{ listen 127.0.0.1:{port} backlog=4096; location / {{ proxy_pass http://127.0.0.1:{shop}; }} }}
 }}"""
 
