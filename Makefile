@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment demo test test-full check check-js bench pictures soak mutants requirements package lock clean
+.PHONY: help environment demo test test-full coverage durations check check-js bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -11,7 +11,9 @@ BIN := .venv/bin
 ARGS ?=
 # Half as many again as there are cores: many tests wait for programs, or until a network notices something.
 WORKERS = $(shell expr $$(nproc) \* 3 / 2)
-PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
+REPORTS := build/reports
+PYTEST = -m pytest -n $(WORKERS) --dist worksteal --durations=10 --durations-log=$(REPORTS)/$@.jsonl --junitxml=$(REPORTS)/$@.xml
+QUICK_TESTS := -m "not full and not soak" --hypothesis-profile=quick
 COMPILE := .venv-lock/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
 	--no-emit-index-url --no-emit-find-links --strip-extras --no-header --upgrade
 
@@ -25,17 +27,27 @@ environment:
 demo: environment ## Four bars, a cloned wristband, a courier and idempotent settlement, in about a minute
 	@$(BIN)/tapmesh demo $(ARGS)
 
-test: environment ## Test every subsystem, in under five minutes on two cores; ARGS='-n0 --pdb' runs serially
-	$(PYTEST) -m "not full and not soak" --hypothesis-profile=quick $(ARGS)
+test: environment ## Test every subsystem, in under four minutes on two cores; ARGS='-n0 --pdb' runs serially
+	$(BIN)/python $(PYTEST) $(QUICK_TESTS) $(ARGS)
 
-test-full: environment ## The slower tests: seed sweeps, whole evenings, and properties with five times the examples
-	$(PYTEST) -m "(full or hypothesis) and not soak" $(ARGS)
+test-full: environment ## The slower tests: ten seeds per sweep, whole evenings, and properties with five times the examples
+	$(BIN)/python $(PYTEST) -m "(full or hypothesis) and not soak" $(ARGS)
 
-check: environment ## Lint, formatting, types of the source, and the directions imports may go
+coverage: environment ## Run the tests of `make test`, and report the source that they miss in build/coverage/index.html
+	@rm -rf build/coverage
+	TAPMESH_TEST_DEADLINE_SCALE=$${TAPMESH_TEST_DEADLINE_SCALE:-3} $(BIN)/python -m coverage run $(PYTEST) $(QUICK_TESTS) $(ARGS)
+	@$(BIN)/python -m coverage combine --quiet
+	@$(BIN)/python -m coverage html --directory=build/coverage
+
+durations: environment ## After .ci/run, record the long tests in tests/durations.json, which balances the workers
+	@$(BIN)/python -m tests.support.suite.durations $(REPORTS)/test.jsonl $(REPORTS)/test-full.jsonl
+
+check: environment ## Lint, formatting, types, import rules, and the names and flags of every release
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py
+	$(BIN)/python -m tools.compatibility
 
 check-js: ## Lint and formatting of JavaScript; needs npm
 	@npm ci --prefix tools/javascript --ignore-scripts --no-audit --no-fund --silent

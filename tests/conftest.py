@@ -1,4 +1,4 @@
-"""Hypothesis profiles, test ordering and fixtures for system prerequisites."""
+"""Hypothesis profiles, the suite's plugins, and fixtures for system prerequisites."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ pytest.register_assert_rewrite("tests.support")
 
 from tests.support.prerequisites import unless_system  # noqa: E402
 from tests.support.settlement.postgres import Server, postgres  # noqa: E402
+
+pytest_plugins = [f"tests.support.suite.{name}" for name in ("durations", "balancing", "scratch", "timeouts")]
 
 # `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
 settings.register_profile("default", deadline=None, derandomize=True, print_blob=True)
@@ -34,11 +36,6 @@ os.environ["XDG_STATE_HOME"] = os.devnull
 def pytest_sessionstart() -> None:
     """Collect garbage less often while the test modules are imported."""
     freeze_loaded_objects()
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run long tests first, to balance the workers."""
-    items.sort(key=lambda item: item.get_closest_marker("long") is None)
 
 
 def pytest_collection_finish() -> None:

@@ -26,7 +26,6 @@ def _fuzz(inputs: int, seed: int, keep: Path) -> None:
     assert all(outcome.coverage > 0 for outcome in outcomes), "a target is not instrumented"
 
 
-@pytest.mark.long
 @pytest.mark.full
 def test_hundred_thousand_inputs_each_parse_to_themselves_or_are_the_peers_fault(tmp_path: Path) -> None:
     _fuzz(INPUTS_IN_EVERY_RUN, 1, tmp_path)

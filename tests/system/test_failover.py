@@ -106,7 +106,6 @@ def start_prometheus(stack, program, directory, targets):
     return instances
 
 
-@pytest.mark.long
 @pytest.mark.proves("C14")
 @pytest.mark.parametrize(
     "cluster_type",

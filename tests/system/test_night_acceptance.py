@@ -111,7 +111,6 @@ def check_first_screen(festival, page):
 
 
 @pytest.mark.full
-@pytest.mark.long
 @pytest.mark.proves("B7", "C8")
 def test_dashboard_shows_each_problem_and_the_night_completes_when_the_dead_reader_returns(
     tmp_path, stack, require_program

@@ -176,7 +176,6 @@ def check_figures(event):
     user.see("Sales less refunds EUR 31.00")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "engine", [pytest.param("chromium", marks=pytest.mark.full), pytest.param("firefox", marks=pytest.mark.soak)]
 )

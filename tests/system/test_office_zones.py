@@ -11,7 +11,6 @@ from tests.support.processes.programs import free_tcp_ports
 
 
 @pytest.mark.soak
-@pytest.mark.long
 def test_bars_unknown_to_the_gateway_keep_syncing(tmp_path):
     venue, zones = create_office(tmp_path / "event", "--zone", "south"), ("north", "south")
     with ExitStack() as stack:

@@ -36,7 +36,6 @@ def place(ip: str, directory: Path) -> Iterator[Machines]:
         made.remove()
 
 
-@pytest.mark.long
 @pytest.mark.proves("M1", "M6", "S2.6")
 @pytest.mark.full
 def test_manual_runs_from_setup_to_closing(

@@ -131,7 +131,6 @@ def check_ledger(directory, uploader, services):
 
 
 @pytest.mark.full
-@pytest.mark.long
 @pytest.mark.proves("C14")
 def test_partitions_lose_and_duplicate_nothing(tmp_path, place, programs, require_program, record_property):
     require_program("nft")

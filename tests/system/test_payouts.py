@@ -184,7 +184,6 @@ def audit(festival):
 
 
 @pytest.mark.full
-@pytest.mark.long
 def test_every_guest_is_paid_once_and_the_files_agree_with_the_summary_and_the_audit(tmp_path, stack):
     festival = Festival(tmp_path, stack)
     numbers = trade(festival)

@@ -72,7 +72,6 @@ def test_reader_sells_through_a_torn_tap_and_a_restart_of_pcscd(pcscd, bar, stac
     reader.quit()
 
 
-@pytest.mark.long
 @pytest.mark.proves("C10")
 def test_keyed_wristbands_resist_phones_copies_and_a_stolen_reader_over_pcsc(pcscd, tmp_path, stack):
     pcscd.start()

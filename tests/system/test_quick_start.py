@@ -248,7 +248,7 @@ def assert_first_event_is_kept(site, event, names):
     assert any(site.laptop.path("/home/organiser/event").rglob("night-1.zip"))
 
 
-@pytest.mark.long
+@pytest.mark.timeout(30 * DEADLINE_S)
 @pytest.mark.full
 @pytest.mark.proves("C12")
 def test_blank_boards_sell_after_two_commands_and_move_to_the_next_event(tmp_path, stack, require_system):

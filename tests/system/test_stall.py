@@ -138,7 +138,6 @@ def machine(tmp_path: Path) -> Iterator[StallMachine]:
     made.close()
 
 
-@pytest.mark.long
 @pytest.mark.proves("S3.1", "S3.3", "S3.12")
 @pytest.mark.full
 def test_a_stall_sells_as_the_page_says(machine: StallMachine) -> None:

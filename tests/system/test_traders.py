@@ -131,7 +131,6 @@ def second_night(festival):
 
 
 @pytest.mark.full
-@pytest.mark.long
 @pytest.mark.proves("C9")
 def test_statements_agree_with_the_books_the_ledger_and_the_audit(tmp_path, stack, require_program):
     chromium, pdftotext = require_program("chromium"), require_program("pdftotext")

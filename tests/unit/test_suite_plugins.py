@@ -1,0 +1,65 @@
+"""The plugins in tests/support/suite/, run by a real pytest on small suites."""
+
+import json
+import os
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from tests.support.paths import TREE
+from tests.support.suite.balancing import deal
+from tests.support.suite.durations import LONG_S, long_tests
+
+LOGGED = """
+import os, pytest
+@pytest.mark.parametrize("name", ["skipped1", "skipped2", *"abcdefg"])
+def test(name):
+    with open(os.environ["PYTEST_XDIST_WORKER"], "a") as log:
+        log.write(name)
+"""
+
+
+def run_suite(directory, source, plugin, *options, **variables):
+    (directory / "test_it.py").write_text(source)
+    command = [sys.executable, "-m", "pytest", "-p", f"tests.support.suite.{plugin}", *options]
+    environment = os.environ | {"PYTHONPATH": str(TREE), **variables}
+    return subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False).stdout
+
+
+@pytest.mark.parametrize("workers", [1, 3, 8])
+def test_every_test_is_dealt_once(workers):
+    for count in range(12):
+        items = [SimpleNamespace(nodeid=number) for number in range(count)]
+        dealt = deal(items, {0: 500, 1: 20, 2: 20, 3: 20, 4: 20, 99: 30}, workers)
+        assert sorted(item.nodeid for item in dealt) == list(range(count))
+
+
+@pytest.mark.full
+def test_each_worker_begins_with_its_share_of_the_long_tests(tmp_path):
+    durations = {f"test_it.py::test[{name}]": seconds for name, seconds in {"e": 20, "f": 30, "g": 90}.items()}
+    (tmp_path / "record").write_text(json.dumps(durations))
+    use_record = "import pathlib, tests.support.suite.balancing as plugin; plugin.RECORD = pathlib.Path('record')"
+    options = ("-n2", "--dist=worksteal", "-k", "not skipped")
+    assert "7 passed" in run_suite(tmp_path, use_record + LOGGED, "balancing", *options)
+    assert [(tmp_path / worker).read_text()[:2] for worker in ("gw0", "gw1")] == ["ga", "fe"]
+
+
+@pytest.mark.full
+def test_hung_test_fails_after_the_scaled_timeout(tmp_path):
+    source = "import signal\ndef test(): signal.pause()"
+    output = run_suite(tmp_path, source, "timeouts", TAPMESH_TEST_DEADLINE_SCALE="0.01")
+    assert "Timeout (>8.0s)" in output and "1 failed" in output
+
+
+@pytest.mark.full
+def test_logged_cpu_time_includes_forked_programs(tmp_path):
+    (tmp_path / "busy.py").write_text("import time\ndef main():\n    while time.process_time() < 0.6: pass")
+    source = "from tests.support.processes.programs import *\ndef test(): run_ok('busy:main', tree=Path.cwd())"
+    assert "1 passed" in run_suite(tmp_path, source, "durations", "--durations-log=log")
+    row = json.loads((tmp_path / "log").read_text())
+    assert row["cpu_s"] > 0.5
+    rows = [row | {"wall_s": LONG_S}, {"test": "short", "wall_s": LONG_S - 1}]
+    (tmp_path / "log").write_text("\n".join(map(json.dumps, rows)))
+    assert long_tests([tmp_path / "log"]) == {"test_it.py::test": LONG_S}
