@@ -44,7 +44,7 @@ def test_sales_of_23_hours_are_declared_and_so_is_the_outage(world: World) -> No
 )  # fmt: skip
 @pytest.mark.full
 def test_whatever_the_api_does_nothing_is_lost_or_sent_twice(shared: World, trouble: str) -> None:
-    with shared.agent() as agent:
+    with shared.agent("--patience", "2") as agent:
         agent.until("ready")
         shared.trial.request(trouble, "does")
         shared.sells(2)

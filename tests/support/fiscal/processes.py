@@ -93,7 +93,7 @@ class World:
         return self.does("setup", self.directory / "company.toml", *where, fails=fails)
 
     def agent(self, *options: str | Path, directory: Path | None = None) -> Program:
-        where = ("--dir", directory or self.settlement, "--json", "--patience", "2")
+        where = ("--dir", directory or self.settlement, "--json")
         return Program(FISCAL, "run", *where, *options)
 
     def journal(self) -> dict[str, Any]:
