@@ -9,8 +9,9 @@ unexport PYTHONDONTWRITEBYTECODE
 
 BIN := .venv/bin
 ARGS ?=
-# Half as many again as there are cores: many tests wait for programs, or until a network notices something.
+# More workers than cores: many tests wait for programs, or until a network notices something.
 WORKERS = $(shell expr $$(nproc) \* 3 / 2)
+test-full: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
 REPORTS := build/reports
 PYTEST = -m pytest -n $(WORKERS) --dist worksteal --durations=10 --durations-log=$(REPORTS)/$@.jsonl --junitxml=$(REPORTS)/$@.xml
 QUICK_TESTS := -m "not full and not soak" --hypothesis-profile=quick
