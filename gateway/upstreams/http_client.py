@@ -10,9 +10,11 @@ import math
 import select
 import socket
 import ssl
+import struct
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import httpcore2
@@ -28,11 +30,15 @@ from gateway.upstreams.http_errors import (
     root_cause,
 )
 from gateway.upstreams.proxy import BadProxy, Proxy, is_local, select_proxy
+from gateway.upstreams.watchdog import POLL_S, Watchdog, measure_progress, tcp_keepalive_options
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
 from mesh.shell.net.network import Endpoint
 from mesh.web.http import SEND_BYTES, Request, Response, extend_deadline
+from mesh.web.keepalive import KEEPALIVE_PREFERENCE, run_with_background
 
 _CLOSE_S: Final = 1.0
+_TLS_ROUND_TRIPS: Final = 3
+"""Allowed for the TLS handshake, if the link is too slow for `HANDSHAKE_S_MAX`."""
 _HANG_UP: Final = getattr(select, "POLLRDHUP", select.POLLHUP)
 
 
@@ -46,6 +52,7 @@ class HttpClient:
         truncates: If True, the body of a longer success response is truncated too.
         check_server: Called before every request with the server's certificate (DER), and raises to send nothing.
         reconnects: If False, a request fails if the server has closed the previous connection; the next one connects.
+        detects_outages: If True, a request on a dead connection fails within seconds.
     """
 
     def __init__(
@@ -57,6 +64,7 @@ class HttpClient:
         truncates: bool = False,
         check_server: Callable[[bytes], None] | None = None,
         reconnects: bool = True,
+        detects_outages: bool = False,
     ) -> None:
         self._server = server
         self._tls = tls
@@ -64,6 +72,7 @@ class HttpClient:
         self._truncates = truncates
         self._check_server = check_server
         self._reconnects = reconnects
+        self._watchdog = Watchdog() if detects_outages else None
         self._proxy: Proxy | None = None
         self._transport: httpx2.AsyncHTTPTransport | None = None
         self._stream: httpcore2.AsyncNetworkStream | None = None
@@ -98,7 +107,7 @@ class HttpClient:
         exchange = _Exchange(request.body, self._stream, self._server, self._check_server, self._reconnects)
         try:
             with trio.fail_after(timeout_s), exchange.scope:
-                return await self._send(request, exchange)
+                return await self._send_watched(request, exchange)
             raise trio.TooSlowError
         except (BadProxy, httpx2.InvalidURL) as error:
             raise RequestFailed(str(error)) from None
@@ -113,6 +122,14 @@ class HttpClient:
         if self._transport is not None:
             with trio.move_on_after(_CLOSE_S, shield=True):
                 await self._transport.aclose()
+
+    async def _send_watched(self, request: Request, exchange: _Exchange) -> Response:
+        if (watchdog := self._watchdog) is None:
+            return await self._send(request, exchange)
+        request = replace(request, headers={**request.headers, "prefer": KEEPALIVE_PREFERENCE})
+        response = await run_with_background(partial(self._send, request, exchange), partial(exchange.watch, watchdog))
+        watchdog.on_response(sends_keepalives=response.headers.get("preference-applied") == KEEPALIVE_PREFERENCE)
+        return response
 
     async def _send(self, request: Request, exchange: _Exchange) -> Response:
         if self._transport is None:
@@ -145,7 +162,8 @@ class HttpClient:
             proxy_tls = ssl.create_default_context() if self._proxy.url.startswith("https:") else None
             proxy = httpx2.Proxy(self._proxy.url, auth=self._proxy.credentials, ssl_context=proxy_tls)
         limits = httpx2.Limits(max_connections=1, keepalive_expiry=None)
-        return httpx2.AsyncHTTPTransport(verify=self._tls or False, proxy=proxy, limits=limits)
+        options = tcp_keepalive_options() if self._watchdog else None
+        return httpx2.AsyncHTTPTransport(verify=self._tls or False, proxy=proxy, limits=limits, socket_options=options)
 
     def _describe_failure(self, error: Exception, exchange: _Exchange) -> RequestFailed:
         cause = root_cause(error)
@@ -184,6 +202,7 @@ class _Exchange(httpx2.AsyncByteStream):
         self.stream = stream
         self._may_connect = reconnects or stream is None or self._socket.fileno() < 0
         self.scope = trio.move_on_after(HANDSHAKE_S_MAX)
+        self._started_at = trio.current_time()
         self.is_reused = True
         self.has_tunnel = False
         self.is_sent = False
@@ -196,6 +215,18 @@ class _Exchange(httpx2.AsyncByteStream):
         found: trio.socket.SocketType = self.stream.get_extra_info("socket")
         return found
 
+    async def watch(self, watchdog: Watchdog) -> None:
+        """Abort the exchange if its connection dies."""
+        watchdog.on_request()
+        progress = None
+        while progress is None or not watchdog.is_dead(progress):
+            await trio.sleep(POLL_S)
+            progress = measure_progress(self._socket) if self.is_sent else None
+        with suppress(OSError):  # Discard the unsent data, which would compete with the retry.
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            self._socket.shutdown(socket.SHUT_RDWR)
+        self.scope.cancel()
+
     async def trace(self, event: str, details: dict[str, Any]) -> None:
         """Follow the request through httpcore's `trace` extension."""
         match event.partition(".")[2]:
@@ -205,6 +236,7 @@ class _Exchange(httpx2.AsyncByteStream):
                 self.stream, self.is_reused = details["return_value"], False
             case "start_tls.started":
                 self.has_tunnel = event.startswith("proxy.")
+                extend_deadline(self.scope, _TLS_ROUND_TRIPS * (trio.current_time() - self._started_at))
             case "send_request_headers.started" if details["request"].method == b"CONNECT":
                 # httpcore omits the brackets around an IPv6 address.
                 details["request"].url.target = str(self._server).encode("idna")

@@ -23,6 +23,7 @@ from mesh.core.codec import TooLarge
 from mesh.errors import PeerError
 from mesh.limits import HTTP_HEAD_BYTES_MAX, HTTP_IDLE_S_MAX, HTTP_SILENCE_S_MAX
 from mesh.web.connection_limit import ConnectionLimit, Overloaded, Slot
+from mesh.web.keepalive import KEEPALIVE_PREFERENCE, run_with_background, send_keepalives, wants_keepalives
 
 CBOR: Final = "application/cbor"
 JSON: Final = "application/json"
@@ -127,7 +128,8 @@ async def _serve_one(
         if not isinstance(head, h11.Request):
             return False
         with_body = head.method != b"HEAD"
-        response = await _respond(client, head, handle, body_bytes_max, reserve)
+        respond = partial(_respond, client, head, handle, body_bytes_max, reserve)
+        response = await (_with_keepalives(client, respond) if wants_keepalives(head) else respond())
         if isinstance(response, ProtocolSwitch):
             return response
     except (TooLarge, Overloaded) as error:
@@ -148,6 +150,15 @@ async def _serve_one(
         return False
     await _send_response(client, response, with_body=with_body)
     return connection.our_state is h11.DONE and connection.their_state is h11.DONE
+
+
+async def _with_keepalives(
+    client: _Client, respond: Callable[[], Awaitable[Response | ProtocolSwitch]]
+) -> Response | ProtocolSwitch:
+    response = await run_with_background(respond, partial(send_keepalives, client.stream))
+    if isinstance(response, ProtocolSwitch):
+        return response
+    return replace(response, headers={**response.headers, "preference-applied": KEEPALIVE_PREFERENCE})
 
 
 async def _respond(
