@@ -34,6 +34,11 @@ async def run_own_ledger(
     listeners = await _listen(program, plan)
     host, port = listeners[0].socket.getsockname()[:2]
     url = f"https://{Endpoint(host, port)}"
+    bound = ip_address(host)
+    local = SettlementAddress((LOOPBACK if bound.version == 4 else "::1") if bound.is_unspecified else host, port)
+    if not (bound.is_unspecified or bound.is_loopback):  # That address may expire with its DHCP lease.
+        listeners += await listen(LOOPBACK, 0, "--ledger-listen")
+        local = SettlementAddress(*listeners[-1].socket.getsockname())
 
     def on_active(port: int) -> None:
         program.emit("ledger", f"running the ledger on {url}", address=url, port=port)
@@ -56,19 +61,19 @@ async def run_own_ledger(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(serve_ledger, identity, store, listeners, events, metrics, options)
         await opened.wait()
-        bound = ip_address(host)
-        yield SettlementAddress((LOOPBACK if bound.version == 4 else "::1") if bound.is_unspecified else host, port)
+        yield local
         nursery.cancel_scope.cancel()
 
 
 async def _listen(program: Program, plan: GatewayPlan) -> list[trio.SocketListener]:
     assert plan.ledger is not None, "the gateway runs a ledger"
+    bind = partial(listen, plan.ledger.host, option="--ledger-listen", interface=program.options.interface)
     try:
-        return await listen(plan.ledger.host, plan.ledger.port, "--ledger-listen")
+        return await bind(plan.ledger.port)
     except AddressTaken:
         if not plan.has_default_port:
             raise
-    listeners = await listen(plan.ledger.host, 0, "--ledger-listen")
+    listeners = await bind(0)
     _note(program, f"port {plan.ledger.port} is in use, so the ledger takes a free one; --ledger-listen sets it")
     return listeners
 

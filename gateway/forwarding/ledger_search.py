@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from gateway.forwarding.manager import UpstreamManager
+from gateway.upstreams.address_cache import LedgerAddressCache
 from gateway.upstreams.addresses import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY
 from gateway.upstreams.discovery import discover_ledgers
 from gateway.upstreams.settlement import SettlementAddress, parse_upstream
@@ -44,6 +45,7 @@ class LedgerSearch:
         self._needs_ledger = not upstreams.addresses
         self._verified: dict[SettlementAddress, int] = {}
         """The serial of the service that was discovered at each address."""
+        self._cache = LedgerAddressCache(self._device.identity.directory)
         self._warn_at: float | None = None
         """When the lack of a ledger is to be reported; None while there is one."""
         self._has_warned = False
@@ -88,10 +90,18 @@ class LedgerSearch:
             self._on_verified,
             is_revoked=lambda serial: serial in self._device.trust.revocations,
             is_known=lambda address: address in self._verified,
+            get_saved=self._addresses_to_retry,
         )
+
+    def _addresses_to_retry(self) -> list[SettlementAddress]:
+        """Return the saved addresses of the services that this gateway does not reach."""
+        senders, revoked = self._upstreams.senders, self._device.trust.revocations
+        reached = {self._upstreams.serial_at(address) for address, sender in senders.items() if sender.reached}
+        return [known for known, one in self._cache.serials.items() if one not in reached and one not in revoked]
 
     async def _on_verified(self, address: SettlementAddress, serial: int) -> None:
         async with self._changing:
+            await self._cache.add(address, serial)
             previous = [known for known in self._verified if self._serial_at(known) == serial]
             if all(self._upstreams.senders[known].last_error for known in previous):
                 self._verified = {known: one for known, one in self._verified.items() if known not in previous}

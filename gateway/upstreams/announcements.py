@@ -1,15 +1,16 @@
 """mDNS announcements of settlement services, as `VENUE-RANDOM._tapmesh-ledger._tcp.local.` (RFC 6762, RFC 6763).
 
-They are unauthenticated hints, and carry IPv4 addresses only. Each response is read on its own instead of through
-zeroconf's cache, so a false record cannot replace or withdraw a true one.
+They are unauthenticated hints. Each response is read on its own instead of through zeroconf's cache, so a false record
+cannot replace or withdraw a true one.
 """
 
 from __future__ import annotations
 
 import secrets
+import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
-from ipaddress import IPv4Address, ip_address
+from ipaddress import ip_address
 from typing import Final, NoReturn
 
 import trio
@@ -28,7 +29,15 @@ from zeroconf import (  # type: ignore[attr-defined]  # The record classes are m
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.limits import ANNOUNCED_AGAIN_S_MIN, PEER_ADDRESSES_MAX
 from mesh.shell.net.discovery import ADDRESS_POLL_S, RETRY_NETWORK_S
-from mesh.shell.net.mdns import MDNS_ERRORS, OwnAddress, close_mdns, open_mdns, own_addresses, register
+from mesh.shell.net.mdns import (
+    MDNS_ERRORS,
+    OwnAddress,
+    close_mdns,
+    open_mdns,
+    own_addresses,
+    register,
+    served_addresses,
+)
 
 LEDGER_SERVICE_TYPE: Final = "_tapmesh-ledger._tcp.local."
 _VENUE_DIGITS: Final = 16
@@ -38,18 +47,14 @@ _TYPE_PTR: Final = 12
 _CLASS_IN: Final = 1
 
 
-async def announce_ledger(venue_id: bytes, host: str, port: int, interface: str | None) -> None:
-    """Announce a service that is bound to the IP address `host`, until cancelled.
+async def announce_ledger(venue_id: bytes, hosts: Sequence[str], port: int, interface: str | None) -> None:
+    """Announce a service that is bound to the IP addresses `hosts`, until cancelled.
 
     A service on loopback is announced only if `interface` names that address.
     """
-    bound = ip_address(host)
-    if bound.version != 4:
+    hosts = [host for host in hosts if host == interface or not ip_address(host).is_loopback]
+    if not hosts:
         return
-    if not bound.is_unspecified:
-        if interface != host and (interface is not None or bound.is_loopback):
-            return
-        interface = host
     name = f"{_name_prefix(venue_id)}{secrets.token_hex(4)}"  # A standby has the same certificate.
 
     async def announce(zeroconf: Zeroconf, addresses: Sequence[OwnAddress]) -> NoReturn:
@@ -59,7 +64,7 @@ async def announce_ledger(venue_id: bytes, host: str, port: int, interface: str 
             await trio.sleep(ANNOUNCED_AGAIN_S_MIN)
             zeroconf.send(zeroconf.generate_service_broadcast(info, None))
 
-    await _run_mdns(interface, announce)
+    await _run_mdns(lambda: served_addresses(hosts, _mdns_addresses(interface)), announce)
 
 
 def ledger_service_info(name: str, addresses: list[bytes], port: int) -> ServiceInfo:
@@ -99,7 +104,7 @@ async def browse_ledgers(
             await trio.sleep(pause_s)
 
     try:
-        await _run_mdns(interface, browse)
+        await _run_mdns(lambda: _mdns_addresses(interface), browse)
     finally:
         is_browsing = False
 
@@ -108,26 +113,31 @@ def _announced_addresses(venue_id: bytes, records: Sequence[DNSRecord]) -> Itera
     prefix = _name_prefix(venue_id)
     services = (one for one in records if isinstance(one, DNSService) and one.name.endswith(LEDGER_SERVICE_TYPE))
     ports = {service.server: service.port for service in services if service.name.startswith(prefix) and service.port}
-    hosts = [one for one in records if isinstance(one, DNSAddress) and one.name in ports and len(one.address) == 4]
+    hosts = [one for one in records if isinstance(one, DNSAddress) and one.name in ports]
     for host in hosts[:PEER_ADDRESSES_MAX]:
-        yield SettlementAddress(str(IPv4Address(host.address)), ports[host.name])
+        with suppress(ValueError, OSError):
+            ip = ip_address(host.address)
+            # The address is saved, and an interface's name outlasts its index.
+            scope = f"%{socket.if_indextoname(host.scope_id or 0)}" if ip.version == 6 and ip.is_link_local else ""
+            yield SettlementAddress(f"{ip}{scope}", ports[host.name])
 
 
 def _name_prefix(venue_id: bytes) -> str:
     return f"{venue_id.hex()[:_VENUE_DIGITS]}-"
 
 
+def _mdns_addresses(interface: str | None) -> list[OwnAddress]:
+    """Include loopback if there is no other IPv4 address, for programs on this machine that know only IPv4."""
+    found = list(own_addresses(None if interface is None else [interface]))
+    return found if interface or any(own.ip.version == 4 for own in found) else [*own_addresses(["127.0.0.1"]), *found]
+
+
 async def _run_mdns(
-    interface: str | None, work: Callable[[Zeroconf, Sequence[OwnAddress]], Awaitable[None]]
+    get_addresses: Callable[[], list[OwnAddress]], work: Callable[[Zeroconf, Sequence[OwnAddress]], Awaitable[None]]
 ) -> NoReturn:
-    """Start `work` with a new zeroconf whenever the machine's IPv4 addresses change, and wait while it has none."""
-
-    def ipv4_addresses() -> list[OwnAddress]:
-        found = [own for own in own_addresses(None if interface is None else [interface]) if own.ip.version == 4]
-        return found or ([] if interface else [own for own in own_addresses(["127.0.0.1"]) if own.ip.version == 4])
-
+    """Start `work` with a new zeroconf whenever the addresses change, and wait while there are none."""
     while True:
-        addresses = await trio.to_thread.run_sync(ipv4_addresses)
+        addresses = await trio.to_thread.run_sync(get_addresses)
         try:
             zeroconf = await trio.to_thread.run_sync(open_mdns, addresses)
         except MDNS_ERRORS:
@@ -139,7 +149,7 @@ async def _run_mdns(
                 current = addresses
                 while current == addresses:
                     await trio.sleep(ADDRESS_POLL_S)
-                    current = await trio.to_thread.run_sync(ipv4_addresses)
+                    current = await trio.to_thread.run_sync(get_addresses)
                 nursery.cancel_scope.cancel()
         finally:
             with trio.CancelScope(shield=True):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -21,6 +21,9 @@ from mesh.web.connection_limit import ConnectionLimit
 
 PROBES_MAX: Final = 32
 """Concurrent probes. One more evicts the oldest, so addresses that never respond cannot block a real service."""
+PROBE_PAUSE_S: Final = 2.0
+_IPV6_DELAY_S: Final = 0.3
+"""A head start for IPv4 addresses, which operators recognise."""
 
 
 async def discover_ledgers(
@@ -30,8 +33,12 @@ async def discover_ledgers(
     *,
     is_revoked: Callable[[int], bool],
     is_known: Callable[[SettlementAddress], bool] = lambda address: False,
+    get_saved: Callable[[], Iterable[SettlementAddress]] = tuple,
 ) -> None:
-    """Pass the address and serial of each active, unrevoked service to `on_verified`, repeatedly, until cancelled."""
+    """Pass the address and serial of each active, unrevoked service to `on_verified`, repeatedly, until cancelled.
+
+    The addresses from `get_saved` are tried every `PROBE_PAUSE_S`, as if they had been announced.
+    """
     probing: set[SettlementAddress] = set()
     limit, context = ConnectionLimit(PROBES_MAX), client_context(identity)
     context.set_alpn_protocols([LINK_PROTOCOL])  # A gateway with its own ledger accepts this on its mesh port only.
@@ -39,6 +46,7 @@ async def discover_ledgers(
     async def probe(address: SettlementAddress) -> None:
         try:
             with limit.slot(HANDSHAKE_S_MAX):
+                await trio.sleep(_IPV6_DELAY_S if ":" in address.host else 0)
                 serial = await _identify(address, context, identity.root)
         except (PeerError, OSError, trio.BrokenResourceError, trio.TooSlowError):
             return
@@ -53,7 +61,11 @@ async def discover_ledgers(
             nursery.start_soon(probe, address)
 
     async with trio.open_nursery() as nursery:
-        await browse_ledgers(identity.root.venue_id, interface, on_announced)
+        nursery.start_soon(browse_ledgers, identity.root.venue_id, interface, on_announced)
+        while True:
+            for address in get_saved():
+                on_announced(address)
+            await trio.sleep(PROBE_PAUSE_S)
 
 
 async def _identify(address: SettlementAddress, context: ssl.SSLContext, root: VenueRoot) -> int | None:

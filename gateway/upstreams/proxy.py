@@ -41,7 +41,8 @@ class Proxy:
 def select_proxy(host: str, port: int) -> Proxy | None:
     """Return the proxy for a TLS connection, or None to connect directly. Raise :class:`BadProxy`."""
     variable = find_variable("https_proxy") or find_variable("all_proxy")
-    if not variable or is_excluded(host, port):
+    is_scoped = "%" in host  # A link-local address with one of this machine's interfaces means nothing to a proxy.
+    if not variable or is_scoped or is_excluded(host, port):
         return None
     try:
         return _parse_proxy(variable)

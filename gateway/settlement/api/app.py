@@ -82,7 +82,7 @@ async def run_settlement(  # noqa: PLR0913  (one for each option of the command)
     with lock_directory(directory):
         async with trio.open_nursery() as nursery:
             await nursery.start(serve_status, events.state, identity, events.report)
-            await serve_ledger(identity, store, await listen(host, port), events, metrics, options)
+            await serve_ledger(identity, store, await listen(host, port, interface=interface), events, metrics, options)
 
 
 async def serve_ledger(
@@ -100,9 +100,10 @@ async def serve_ledger(
         shop_listeners = [] if shop is None else await shop.listen()
         process = _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets)
         async with trio.open_nursery() as nursery:
-            for listener in listeners if options.mdns else ():
-                host, port = listener.socket.getsockname()[:2]
-                nursery.start_soon(announce_ledger, identity.root.venue_id, host, port, options.interface)
+            bound = [listener.socket.getsockname()[:2] for listener in listeners if options.mdns]
+            for port in {port for _, port in bound}:
+                hosts = [host for host, its_port in bound if its_port == port]
+                nursery.start_soon(announce_ledger, identity.root.venue_id, hosts, port, options.interface)
             await process.run(options.new_epoch)
     finally:
         for listener in (*listeners, *shop_listeners):

@@ -21,6 +21,7 @@ from mesh.errors import LocalError, PeerError
 from mesh.limits import HANDSHAKE_S_MAX, SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX, UPSTREAM_BATCH_BYTES_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.connection import ConnectionGuard
+from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.tls import HandshakeRefused, handshake, server_context
 from mesh.web.connection_limit import ConnectionLimit, Slot
 from mesh.web.http import Request, Response, serve_connection
@@ -50,10 +51,12 @@ def require_settlement(identity: Identity) -> None:
         )
 
 
-async def listen(host: str, port: int, option: str = "--listen (or --shop)") -> list[trio.SocketListener]:
+async def listen(
+    host: str, port: int, option: str = "--listen (or --shop)", *, interface: str | None = None
+) -> list[trio.SocketListener]:
     """Bind the address, or raise :class:`AddressTaken`. Port 0 selects a free port."""
     try:
-        return await trio.open_tcp_listeners(port, host=host)
+        return await open_dual_stack_listeners(host, port, interface)
     except OSError as error:
         raise AddressTaken(
             f"cannot listen on {host}:{port} ({error.strerror or error}). Nothing was started; every sale stays on the "

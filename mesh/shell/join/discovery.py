@@ -6,22 +6,33 @@ Announcements are unauthenticated hints. The certificate pin in the join code au
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Final
 
 import trio
-from zeroconf import IPVersion, ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
+from zeroconf import ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
 
 from mesh.errors import LocalError
 from mesh.limits import JOIN_OFFICES_MAX, PEER_ADDRESSES_MAX
 from mesh.shell.net.discovery import request_service
-from mesh.shell.net.mdns import MDNS_ERRORS, OwnAddress, close_mdns, nearest_first, open_mdns, own_addresses, register
+from mesh.shell.net.mdns import (
+    MDNS_ERRORS,
+    OwnAddress,
+    close_mdns,
+    nearest_first,
+    open_mdns,
+    own_addresses,
+    register,
+    served_addresses,
+)
 from mesh.shell.net.network import Endpoint
 
 JOIN_SERVICE_TYPE: Final = "_tapmesh-join._tcp.local."
 _NAME_DIGITS: Final = 16
+_SECOND_RESPONSE_S: Final = 0.3
+"""IPv4 and IPv6 addresses arrive in separate responses, and only one kind may be reachable."""
 
 
 class NoNetworkInterface(LocalError):
@@ -29,8 +40,11 @@ class NoNetworkInterface(LocalError):
 
 
 @asynccontextmanager
-async def announce_office(welcome: bytes, port: int, interface: str | None) -> AsyncIterator[str | None]:
-    """Announce the server under a name derived from its certificate. Yields None, or an error message."""
+async def announce_office(
+    welcome: bytes, hosts: Sequence[str], port: int, interface: str | None
+) -> AsyncIterator[str | None]:
+    """Announce a server bound to `hosts`, under a name derived from its certificate. Yields None, or an error."""
+    addresses = served_addresses(hosts, _addresses(interface))
     name = hashlib.sha256(welcome).hexdigest()[:_NAME_DIGITS]
     info = ServiceInfo(
         JOIN_SERVICE_TYPE,
@@ -38,10 +52,10 @@ async def announce_office(welcome: bytes, port: int, interface: str | None) -> A
         port=port,
         properties={"v": "1"},
         server=f"tapmesh-join-{name}.local.",
-        addresses=[own.ip.packed for own in _ipv4_addresses(interface)],
+        addresses=[own.ip.packed for own in addresses],
     )
     try:
-        zeroconf = await trio.to_thread.run_sync(_open, interface)
+        zeroconf = await trio.to_thread.run_sync(_open, addresses, interface or hosts[0])
     except MDNS_ERRORS as error:
         yield str(error)
         return
@@ -60,7 +74,7 @@ async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryRe
     token = trio.lowlevel.current_trio_token()
     seen: set[str] = set()
     try:
-        zeroconf = await trio.to_thread.run_sync(_open, interface)
+        zeroconf = await trio.to_thread.run_sync(_open, _addresses(interface), interface)
     except MDNS_ERRORS as error:
         raise NoNetworkInterface(f"no network available to discover the office ({error}); nothing was sent") from error
     try:
@@ -86,22 +100,20 @@ async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryRe
 
 
 async def _resolve(zeroconf: Zeroconf, name: str, send: trio.MemorySendChannel[list[Endpoint]]) -> None:
+    await trio.sleep(_SECOND_RESPONSE_S)
     info = await trio.to_thread.run_sync(request_service, zeroconf, name, JOIN_SERVICE_TYPE, abandon_on_cancel=True)
     if info is None or info.port is None or not 0 < info.port < 2**16:
         return
-    addresses = nearest_first(info.parsed_addresses(IPVersion.V4Only), own_addresses())[:PEER_ADDRESSES_MAX]
+    addresses = nearest_first(info.parsed_scoped_addresses(), own_addresses())[:PEER_ADDRESSES_MAX]
     with suppress(trio.BrokenResourceError):
         await send.send([Endpoint(address, info.port) for address in addresses])
 
 
-def _ipv4_addresses(interface: str | None) -> list[OwnAddress]:
-    """Return the local IPv4 addresses; the join server does not listen on IPv6."""
-    return [own for own in own_addresses(None if interface is None else [interface]) if own.ip.version == 4]
+def _addresses(interface: str | None) -> Sequence[OwnAddress]:
+    return own_addresses(None if interface is None else [interface])
 
 
-def _open(interface: str | None) -> Zeroconf:
-    addresses = _ipv4_addresses(interface)
-    if not addresses:
-        wanted = "an IPv4 address" if interface is None else f"the address {interface}"
-        raise OSError(f"no network interface has {wanted}")
+def _open(addresses: Sequence[OwnAddress], wanted: str | None) -> Zeroconf:
+    if not addresses and wanted is not None:
+        raise OSError(f"no network interface has the address {wanted}")
     return open_mdns(addresses)

@@ -23,6 +23,7 @@ from mesh.errors import LocalError, PeerError, StorageError
 from mesh.shell.join.discovery import announce_office
 from mesh.shell.join.stream import ConnectionLost, JoinStream, office_context
 from mesh.shell.net.connection import ConnectionGuard
+from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import Authority
 from mesh.shell.office.join_codes import JoinOffice, open_office, read_code_records
@@ -194,7 +195,7 @@ async def serve_joins(
     office.authority.require_up_to_date()
     server = JoinServer(venue, office, output)
     context = office_context(office.certificate_path, office.key_path)
-    listeners = await _listen(options.listen)
+    listeners = await _listen(options.listen, options.interface)
     port: int = listeners[0].socket.getsockname()[1]
     async with trio.open_nursery() as nursery:
 
@@ -206,7 +207,8 @@ async def serve_joins(
 
         nursery.start_soon(trio.serve_listeners, accept, listeners)
         if options.mdns:
-            nursery.start_soon(_announce, office.welcome, port, options.interface, output)
+            hosts = [listener.socket.getsockname()[0] for listener in listeners]
+            nursery.start_soon(_announce, office.welcome, hosts, port, options.interface, output)
         waiting = server.waiting()
         text = f"READY to enrol devices on port {port}. Waiting for: {', '.join(waiting) or 'none (no unused codes)'}"
         output.emit("ready", text, port=port, waiting=waiting)
@@ -228,8 +230,8 @@ async def _wait_until_done(server: JoinServer, *, all_joined: bool) -> None:
         server.changed = trio.Event()
 
 
-async def _announce(welcome: bytes, port: int, interface: str | None, output: Output) -> None:
-    async with announce_office(welcome, port, interface) as problem:
+async def _announce(welcome: bytes, hosts: list[str], port: int, interface: str | None, output: Output) -> None:
+    async with announce_office(welcome, hosts, port, interface) as problem:
         if problem is not None:
             text = (
                 f"this office cannot be discovered automatically ({problem}): devices must join with --at "
@@ -239,9 +241,9 @@ async def _announce(welcome: bytes, port: int, interface: str | None, output: Ou
         await trio.sleep_forever()
 
 
-async def _listen(listen: Endpoint) -> list[trio.SocketListener]:
+async def _listen(listen: Endpoint, interface: str | None) -> list[trio.SocketListener]:
     try:
-        return list(await trio.open_tcp_listeners(listen.port, host=listen.host))
+        return await open_dual_stack_listeners(listen.host, listen.port, interface)
     except OSError as error:
         raise LocalError(
             f"cannot listen on {listen} ({error.strerror}); no device was enrolled. Another office may be running on "

@@ -14,6 +14,8 @@ from typing import Final
 
 import trio
 
+from mesh.shell.net.mdns import own_addresses
+
 LISTEN_RETRY_S: Final = 1.0
 RESOLVE_S_MAX: Final = 3.0
 """The DNS timeout at startup."""
@@ -70,6 +72,16 @@ async def open_listeners(
     port = port or _free_port()
     report(f"no network at {host} yet ({cause}); sales continue, and port {port} opens when the address is available")
     return [PendingListener(host, port, backlog, lambda: report(f"{host} is available: port {port} is open"))], port
+
+
+async def open_dual_stack_listeners(host: str, port: int, interface: str | None) -> list[trio.SocketListener]:
+    """Bind an address now, or raise `OSError`. If it is 0.0.0.0 or `interface`, try to listen over IPv6 there too."""
+    listeners = await trio.open_tcp_listeners(port, host=host)
+    link_local = [str(own.ip) for own in own_addresses([host]) if own.ip.version == 6] if host == interface else []
+    for ipv6_host in ["::"] if host == "0.0.0.0" else link_local:
+        with suppress(OSError):
+            listeners += await trio.open_tcp_listeners(listeners[0].socket.getsockname()[1], host=ipv6_host)
+    return listeners
 
 
 def is_missing_address(error: OSError) -> bool:

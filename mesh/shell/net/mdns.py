@@ -59,6 +59,12 @@ def own_addresses(wanted: Collection[str] | None = None) -> tuple[OwnAddress, ..
     return tuple(own for own in found if not own.ip.is_loopback) or tuple(found)
 
 
+def served_addresses(hosts: Iterable[str], local_addresses: Iterable[OwnAddress]) -> list[OwnAddress]:
+    """Return the addresses that reach a server bound to the IP addresses `hosts`, which may be wildcards."""
+    bound = {ip_address(host).packed for host in hosts}
+    return [own for own in local_addresses if own.ip.packed in bound or bytes(len(own.ip.packed)) in bound]
+
+
 def no_network_reason(local_addresses: Collection[OwnAddress], wanted: Collection[str] | None = None) -> str:
     """Return why the result of `own_addresses(wanted)` reaches no other machine, or "" if it does."""
     if wanted is not None:

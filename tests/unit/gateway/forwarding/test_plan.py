@@ -1,5 +1,6 @@
 """Where a gateway takes its ledger from, and when a ledger is announced."""
 
+from ipaddress import ip_address
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -54,20 +55,29 @@ def test_own_ledger_listens_no_more_widely_than_its_gateway(listen, interface, n
         ("127.0.0.1", None, []),
         ("127.0.0.1", "192.0.2.7", []),
         ("192.0.2.7", "127.0.0.1", []),
-        ("::", None, []),
+        ("::", None, ["fe80::7%2"]),
+        ("0.0.0.0 ::", None, ["192.0.2.7", "198.51.100.7", "fe80::7%2"]),
+        ("0.0.0.0 ::", "198.51.100.7", ["198.51.100.7"]),
+        ("192.0.2.7 fe80::7", "192.0.2.7", ["192.0.2.7", "fe80::7%2"]),
         ("127.0.0.1", "127.0.0.1", ["127.0.0.1"]),
         ("192.0.2.7", None, ["192.0.2.7"]),
-        ("0.0.0.0", None, [None]),
+        ("0.0.0.0", None, ["192.0.2.7", "198.51.100.7"]),
     ],
 )
 async def test_ledger_is_announced_only_where_it_listens(monkeypatch, host, interface, used):
     opened = []
 
-    async def record(interface, work):
-        opened.append(interface)
+    async def record(get_addresses, work):
+        opened.extend(str(own.ip) for own in get_addresses())
 
+    adapters = [
+        SimpleNamespace(index=index, ips=[SimpleNamespace(ip=ip, network_prefix=24) for ip in ips])
+        for index, ips in enumerate([["127.0.0.1"], ["192.0.2.7", "fe80::7%2"], ["198.51.100.7"]], 1)
+    ]
+    monkeypatch.setattr("ifaddr.get_adapters", lambda: adapters)
+    monkeypatch.setattr("mesh.shell.net.mdns._usable_address", lambda address: ip_address(address.ip))
     monkeypatch.setattr(announcements, "_run_mdns", record)
-    await announcements.announce_ledger(bytes(16), host, 7443, interface)
+    await announcements.announce_ledger(bytes(16), host.split(), 7443, interface)
     assert opened == used
 
 

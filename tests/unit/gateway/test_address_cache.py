@@ -1,0 +1,26 @@
+"""The saved addresses of ledgers."""
+
+import pytest
+
+from gateway.upstreams.address_cache import LEDGER_ADDRESSES_FILE, LEDGER_ADDRESSES_MAX, LedgerAddressCache
+from gateway.upstreams.settlement import SettlementAddress
+
+
+async def test_newest_addresses_survive_a_restart(tmp_path):
+    cache = LedgerAddressCache(tmp_path)
+    addresses = [SettlementAddress("fe80::1234:5678:9abc:def0%enP1s0", port) for port in range(7400, 7420)]
+    for address in addresses:
+        await cache.add(address, 2**159)
+    await cache.add(addresses[-1], 7)
+    expected = dict.fromkeys(addresses[-LEDGER_ADDRESSES_MAX:], 2**159) | {addresses[-1]: 7}
+    assert LedgerAddressCache(tmp_path).serials == expected
+
+
+@pytest.mark.parametrize(
+    "data",
+    [b"", b"\xff", b"7", b"[[]]", b"[" * 4000, bytes(9000), b'[["https://a..b:1", 1]]', b'[["https://[::1]:1", null]]'],
+    ids=lambda data: repr(data[:20]),
+)
+def test_damaged_file_is_ignored(tmp_path, data):
+    (tmp_path / LEDGER_ADDRESSES_FILE).write_bytes(data)
+    assert not LedgerAddressCache(tmp_path).serials
