@@ -13,6 +13,7 @@ from mesh.limits import DIALS_MAX
 from mesh.replication import overlay_events
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, LINKS_WANTED, ROTATE_S, Overlay
 from tests.support.replication.overlays import SILENCE_S, Overlays
+from tests.support.tiers import examples
 
 MOST = 2 * LINKS_WANTED
 SEEDS = st.integers(0, 2**32)
@@ -62,7 +63,7 @@ def test_no_device_becomes_the_middle_of_a_star_though_all_hear_of_it_first() ->
 
 @pytest.mark.full
 @given(SEEDS, st.integers(2, 40))
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 def test_devices_of_any_number_become_one_graph_and_a_few_are_all_linked(seed: int, count: int) -> None:
     world = Overlays(seed)
     nodes = world.all_together(count)
@@ -73,7 +74,7 @@ def test_devices_of_any_number_become_one_graph_and_a_few_are_all_linked(seed: i
 
 
 @given(SEEDS)
-@settings(max_examples=10, deadline=None)
+@settings(max_examples=examples(10), deadline=None)
 def test_three_zones_with_one_device_each_are_bridged_by_a_gateway(seed: int) -> None:
     world = Overlays(seed)
     bars = [world.add(zone) for zone in ("north", "south", "east")]
@@ -109,7 +110,7 @@ def test_gateway_keeps_two_links_in_each_zone_and_replaces_them() -> None:
 
 
 @given(SEEDS, st.integers(5, 20))
-@settings(max_examples=8, deadline=None)
+@settings(max_examples=examples(8), deadline=None)
 @pytest.mark.full
 def test_parts_in_which_everybody_has_links_enough_become_one_again(seed: int, count: int) -> None:
     """No node lacks a link, so only rotation can join the partitions, by redialling peers that failed before."""
@@ -215,7 +216,7 @@ class RandomDriver:
 
 @pytest.mark.full
 @given(SEEDS, st.booleans())
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 def test_whatever_happens_dials_stay_few_nobody_is_dialled_twice_and_time_goes_on(seed: int, bridges: bool) -> None:
     stage = RandomDriver(random.Random(seed), bridges=bridges)
     for _ in range(300):

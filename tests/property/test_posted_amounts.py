@@ -25,6 +25,7 @@ from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import EntryBatch, encode_batch
 from tests.support.histories.nights import nights, split_into_batches
 from tests.support.settlement.auditor import Night
+from tests.support.tiers import examples
 
 AT_ONCE = 1000
 
@@ -90,7 +91,7 @@ def comparable_amounts(books: LocalLedger) -> set[tuple[object, ...]]:
 
 
 @pytest.mark.full
-@settings(max_examples=settings().max_examples // 2)
+@settings(max_examples=examples(50))
 @given(nights(), st.integers(0, 2**32))
 def test_highest_revisions_match_the_ledger_despite_failed_senders(night: Night, seed: int) -> None:
     rng = random.Random(seed)

@@ -29,6 +29,7 @@ from tests.support.histories.wristbands import (
     view_of,
 )
 from tests.support.replication.network import runs_of
+from tests.support.tiers import examples
 
 DESK = VENUE.device("desk", Role.TILL)
 
@@ -144,7 +145,7 @@ def test_what_turns_up_after_a_reissue_follows_and_holds_nobody() -> None:
 
 
 @pytest.mark.full
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.data())
 def test_nodes_agree_on_arbitrary_reimbursements(data: st.DataObject) -> None:
     """Any device may claim any tap, including forked, aborted, undisputed and already claimed ones."""

@@ -1,6 +1,9 @@
 """Split a parameter sweep between `make test`, `make test-full` and `make soak`."""
 
+import math
+
 import pytest
+from hypothesis import settings
 
 SEEDS_IN_CI = 10
 
@@ -14,6 +17,11 @@ def seed_sweep(seeds, *, quick=1, keep=()):
     slow = sorted({*seeds, *keep} - {*seeds[:quick]})
     marked = (pytest.param(seed, marks=pytest.mark.full if seed in in_ci else pytest.mark.soak) for seed in slow)
     return [*seeds[:quick], *marked]
+
+
+def examples(count):
+    """Scale a property's number of examples in `make test-full` to the current Hypothesis profile."""
+    return math.ceil(count * settings().max_examples / settings.get_profile("default").max_examples)
 
 
 def first_is_quick(cases):

@@ -19,6 +19,7 @@ from mesh.core.issuance import NOT_BEFORE, issue_root
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.limits import CERTIFICATE_BYTES_MAX, CERTIFICATE_ROLES_MAX
+from tests.support.tiers import examples
 
 
 def key_of(label):
@@ -250,7 +251,7 @@ def test_truncated_extended_or_corrupt_certificate_is_refused():
                 read(damaged)
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(st.binary(max_size=400) | st.binary(max_size=60).map(lambda tail: DER[:120] + tail))
 def test_garbage_raises_peer_error(garbage):
     for parse in (read, certificate.parse_venue_root, certificate.decode_binding):

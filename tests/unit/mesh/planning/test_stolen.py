@@ -30,6 +30,7 @@ from reader.card import BLANK_SLOT, seal
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from tests.support.planning import figures
 from tests.support.register.checkout import MAC_KEY, World, greens
+from tests.support.tiers import examples
 
 LIMITS = OfflineLimits(
     ceiling_minor=6000, taps_max=20, velocity_taps_max=12, velocity_window_s=600, periods=1, period=0
@@ -112,7 +113,7 @@ class Thief:
 
 @pytest.mark.proves("S1.9")
 @pytest.mark.parametrize("chip", ChipKind)
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(data=st.data())
 def test_bound_holds_and_a_greedy_thief_reaches_it(chip, data):
     cap, ceiling = data.draw(st.integers(1, 60)), data.draw(st.integers(0, 60))
@@ -135,7 +136,7 @@ def test_bound_holds_and_a_greedy_thief_reaches_it(chip, data):
 
 
 @pytest.mark.proves("S1.9")
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(cap=st.integers(1, 40), ceiling=st.integers(1, 99), taps=st.integers(1, 4), parts=st.integers(2, 4))
 def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(cap, ceiling, taps, parts):
     """A clone spends greedily at each isolated bar until it is declined."""

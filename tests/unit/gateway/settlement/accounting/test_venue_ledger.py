@@ -30,6 +30,7 @@ from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.wristband_record import record_hash
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.settlement.memory_rows import MemoryRows
+from tests.support.tiers import examples
 
 
 @cache
@@ -186,7 +187,7 @@ def test_scenario_contains_order_sensitive_cases():
 
 
 @pytest.mark.proves("S1.12")
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.data())
 @pytest.mark.full
 def test_any_order_partition_and_repetition_gives_the_same_ledger(data):

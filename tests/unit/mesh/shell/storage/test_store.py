@@ -19,6 +19,7 @@ from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import APPLICATION_ID, SCHEMA_VERSION, StoreDamaged
 from tests.support.factory import LogWriter, Venue
 from tests.support.replication.network import MemoryHost, Puppet, World, runs_of
+from tests.support.tiers import examples
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER)
@@ -220,7 +221,7 @@ def reopened(path):
 
 @pytest.mark.full
 @given(order=st.permutations([(0, 0, 4), (0, 5, 9), (0, 10, 19), (1, 11, 14), (1, 15, 18), (0, 25, 29), (2, 0, 11)]))
-@settings(max_examples=25)
+@settings(max_examples=examples(25))
 def test_frontier_with_forks_and_detached_segments_survives_reopening(order, tmp_path_factory):
     log, other = make_log(30), make_log(12, number=1)
     branch = log.fork(11)
