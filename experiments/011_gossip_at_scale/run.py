@@ -26,12 +26,15 @@ from mesh.testing.venue_sim.faults import FaultInjector
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
+from mesh.testing.virtual.network import SimConnection
 from tools.results import write_result
 
 RESULT: Final = Path(__file__).with_name("result.json")
 READERS: Final = 300
+ZONES: Final = 6
 TILLS_SHARE: Final = 0.3
 QUALITY: Final = LinkQuality(latency_ms=(2.0, 8.0), loss=0.02, stall_ms=200.0)
+BACKBONE: Final = LinkQuality(latency_ms=(5.0, 30.0), loss=0.02, stall_ms=200.0, rate_kbit_s=10_000.0)
 SALES_START_S: Final = 95.0
 WARM_UP_S: Final = 122.0
 """Time after power-on by which the overlay is stable and every reader has opened its log."""
@@ -70,12 +73,15 @@ class Traffic:
 
     def __init__(self, world: World) -> None:
         self.bytes: dict[str, int] = {}
+        self.bytes_between_zones = 0
         self.entries = 0
         self.announced = 0
         self.counting = False
         world.network.observers.append(self._count)
 
-    def _count(self, data: bytes) -> None:
+    def _count(self, connection: SimConnection, data: bytes) -> None:
+        if self.counting and len(connection.zones) > 1:
+            self.bytes_between_zones += len(data)
         while self.counting and data:
             size = 4 + int.from_bytes(data[:4], "big")
             self._message(decode_message(data[4:size]), size)
@@ -94,11 +100,11 @@ class Traffic:
 
 
 def build_scenario(readers: int, taps_per_s: float, seconds: float) -> Scenario:
-    tills = round(readers * TILLS_SHARE)
-    zone = ZoneConfig("field", readers=readers - tills - 1, tills=tills)
+    size = readers // ZONES
+    tills = round(size * TILLS_SHARE)
     return Scenario(
         name="scale",
-        zones=(zone,),
+        zones=tuple(ZoneConfig(f"field {number}", readers=size - tills, tills=tills) for number in range(ZONES)),
         duration_s=WARM_UP_S + seconds,
         people=PeopleConfig(
             count=round(12 * taps_per_s),
@@ -110,6 +116,7 @@ def build_scenario(readers: int, taps_per_s: float, seconds: float) -> Scenario:
             loses_power=0.0,
         ),
         network=QUALITY,
+        backbone=BACKBONE,
     )
 
 
@@ -194,6 +201,12 @@ def measure(readers: int, taps_per_s: float, clones: int, seconds: float, seed: 
                 "mean": round(statistics.mean(degrees), 2),
                 "least": min(degrees),
                 "most": max(degrees),
+            },
+            "between_zones": {
+                "links": sum(len(connection.zones) > 1 for connection in world.network.connections),
+                "of_links": len(world.network.connections),
+                "kbit_s": round(traffic.bytes_between_zones * 8 / 1000 / seconds),
+                "share_of_bytes": round(traffic.bytes_between_zones / max(1, network_bytes), 4),
             },
             "paid_per_s": round(paid / seconds, 1),
             "entries_born_per_s": round(len(propagation.sampled) / seconds, 1),

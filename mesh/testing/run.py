@@ -14,8 +14,10 @@ from mesh.testing.adversaries import add_adversaries
 from mesh.testing.invariants.checks import Violation, check_invariants, count_open_taps
 from mesh.testing.invariants.liveness import LivenessProbe
 from mesh.testing.invariants.nights import NightProbe
+from mesh.testing.invariants.reachability import ReachabilityProbe, write_markers
 from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.faults import FaultInjector
+from mesh.testing.venue_sim.layouts import Layouts
 from mesh.testing.venue_sim.operator_actions import SimOperator
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
@@ -23,6 +25,7 @@ from reader.tap.events import TapNotice
 
 CONVERGENCE_POLL_S: Final = 1.0
 ACKNOWLEDGEMENT_WAIT_S: Final = 20.0
+LAYOUT_S_MIN: Final = 8.0
 UNREPORTED_CHARGES_KEY: Final = "card_charged_unheard"
 """Counter of late bank card charges that a register missed because it lost power."""
 OPENING_DELAY_S: Final = 5.0
@@ -89,6 +92,10 @@ def play(
         nights = NightProbe(world) if scenario.nights else None
         _advance(world, scenario.duration_s, progress)
         _advance_until(world, lambda: not operator.pending, scenario.settle_s, progress)
+        if scenario.layouts:
+            world.heal()
+            for layout in Layouts(world).steps():
+                _probe_reachability(world, layout, progress)
         crowd.stop_orders()
         world.heal()
         world.clock.after(CONVERGENCE_POLL_S, crowd.start_last_round)
@@ -115,6 +122,18 @@ def _advance_until(
     deadline = world.clock.now + bound_s
     while world.clock.now < deadline and not is_done():
         _advance(world, min(deadline, world.clock.now + CONVERGENCE_POLL_S), progress)
+
+
+def _probe_reachability(world: World, layout: str, progress: Callable[[float, World], None] | None) -> None:
+    """Keep a layout until the devices within reach of each other have converged, or for at most `settle_s`."""
+    world.trace.note(world.clock.now_us, "world", layout)
+    world.network_changed()
+    write_markers(world)
+    _advance(world, world.clock.now + LAYOUT_S_MIN, progress)
+    probe = ReachabilityProbe(world)
+    _advance_until(world, lambda: not any(probe.problems()), world.scenario.settle_s, progress)
+    if (problem := next(probe.problems(), None)) is not None:
+        world.truth.unreached.append(f"{problem} ({layout})")
 
 
 def _probe_liveness(world: World, crowd: Crowd, progress: Callable[[float, World], None] | None) -> None:

@@ -279,6 +279,8 @@ class Scenario:
     """The time bound of the liveness check (:mod:`mesh.testing.invariants.liveness`); 0 disables the check."""
     nights: int = 0
     """The number of nights into which the bars divide the run (:mod:`mesh.testing.invariants.nights`)."""
+    layouts: int = 0
+    """The number of random network layouts for the reachability check (:mod:`mesh.testing.venue_sim.layouts`)."""
 
     @property
     def devices(self) -> int:

@@ -97,7 +97,6 @@ _BEFORE_HELLO = {
     ),
     "hello of another venue": (hello(Venue("Last year")), "belongs to another venue"),
     "hello of a later version": (hello(Venue(), version=4), "speaks version 4 of the protocol, we speak 3"),
-    "hello from another zone": (hello(Venue(), zone="south"), "only couriers and gateways connect across zones"),
 }
 _AFTER_HELLO = {
     "frame over its bound": ((limits.FRAME_BYTES_MAX + 1).to_bytes(4, "big"), "at most 1048576"),

@@ -165,6 +165,9 @@ async def test_probe_names_the_cause(bars, tmp_path):
     stranger = Enrolled(Venue("last week"), tmp_path, "C", Role.READER)
     async with running(other.directory) as hub:
         assert (await probe(stranger, hub.port)).verdict is ProbeVerdict.OTHER_EVENT
+        assert (await probe(bar, hub.port, "south")).verdict is ProbeVerdict.OK
+        assert (await probe(bar, hub.port, "south", zone_bound=True)).verdict is ProbeVerdict.OTHER_ZONE
+        hub.device.node.zone_bound = True
         assert (await probe(bar, hub.port, "south")).verdict is ProbeVerdict.OTHER_ZONE
         assert (await probe(bar, hub.port, revoked={other.device.certificate.serial})).detail == "B was revoked"
         await hub.device.append(Lane.CONTROL, Kind.REVOCATION, bar.device.venue.revocation(bar.device))

@@ -1,4 +1,4 @@
-"""Zones on one machine: readers of different zones keep apart, a courier on foot carries logs between them."""
+"""Zones on one machine: they sync directly, or through a courier if they are kept separate."""
 
 from __future__ import annotations
 
@@ -21,6 +21,17 @@ from tests.support.processes.nodes import (
 )
 from tests.support.processes.programs import run
 
+APART = "--separate-zones"
+
+
+def test_readers_of_two_zones_sync_without_a_gateway(tmp_path):
+    venue = own_venue()
+    north, south = (Enrolled(venue, tmp_path, name, Role.READER) for name in ("north bar", "south bar"))
+    north.append(*aborts(3))
+    south.append(*aborts(2))
+    with north.node() as n, south.node(zone="south") as s:
+        assert until_stored(n, 7)["digest"] == until_stored(s, 7)["digest"]
+
 
 @pytest.mark.proves("M5")
 @pytest.mark.full
@@ -31,7 +42,7 @@ def test_courier_carries_logs_between_two_zones_that_do_not_talk(tmp_path: Path)
     phone = Enrolled(venue, tmp_path, "phone", Role.COURIER)
     north.append(*aborts(300))
     south.append(*aborts(200))
-    with north.node() as n, south.node(zone="south") as s, phone.courier() as c:
+    with north.node(APART) as n, south.node(APART, zone="south") as s, phone.courier(APART) as c:
         assert until_in_sync(c, "north bar")["entries"] == 301
         assert status(s)["links"] == []
 
@@ -50,15 +61,15 @@ def test_courier_carries_logs_between_two_zones_that_do_not_talk(tmp_path: Path)
     assert north.logs() == south.logs() == phone.logs()
 
 
-def test_reader_of_another_zone_is_refused_even_where_its_address_is_known(tmp_path: Path) -> None:
+def test_separate_zones_refuse_a_reader_even_where_its_address_is_known(tmp_path: Path) -> None:
     venue = own_venue()
     north, south = Enrolled(venue, tmp_path, "north bar", Role.READER), Enrolled(venue, tmp_path, "south", Role.READER)
     north.append(*aborts(3))
-    with north.node("--no-mdns") as n:
+    with north.node("--no-mdns", APART) as n:
         address = f"127.0.0.1:{n.until('ready')['port']}"
         with south.node("--no-mdns", "--peer", address, zone="south") as s:
             text = until_note(n, "cannot connect to")
-            assert "only couriers and gateways connect across zones" in text
+            assert "this device has separate_zones set" in text
             assert status(s)["entries"] == 0
 
 

@@ -39,5 +39,5 @@ def describe_close_reason(reason: str) -> str:
     if zones := _WRONG_ZONE.fullmatch(cause):
         own, other = reversed(zones.groups()) if is_from_peer else zones.groups()
         why = "it runs an older version or has" if is_from_peer else "this device has"
-        return f"it is in zone {other} and this device in {own}, and {why} separate_zones set"
+        return f"it is in zone {other} and this device in {own}; {why} separate_zones set"
     return f"it reported: {cause}" if is_from_peer else cause

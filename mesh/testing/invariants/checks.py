@@ -51,6 +51,7 @@ class Invariant(Enum):
     WRISTBANDS_GOOD = "wristbands-good"
     LIMITS_KEPT = "limits-kept"
     REGISTERS_AGREE = "registers-agree"
+    REACHABILITY = "reachability"
     LIVENESS = "liveness"
     NIGHT_COMPLETE = "night-complete"
 
@@ -429,6 +430,7 @@ CHECKERS: Final[dict[Invariant, Callable[[World], Iterator[str]]]] = {
     Invariant.WRISTBANDS_GOOD: _check_wristbands_readable,
     Invariant.LIMITS_KEPT: _check_offline_limits,
     Invariant.REGISTERS_AGREE: check_registers,
+    Invariant.REACHABILITY: lambda world: iter(world.truth.unreached),
     Invariant.LIVENESS: _check_liveness,
     Invariant.NIGHT_COMPLETE: lambda world: iter(sorted(world.truth.false_verdicts)),
 }

@@ -12,11 +12,12 @@ from typing import Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING
+from mesh.replication.contacts import Address, Contact
 from mesh.replication.overlay import LINKS_WANTED
 from mesh.testing.scenario import LinkQuality
 from mesh.testing.venue_sim.card_terminal import SimCardTerminal
 from mesh.testing.venue_sim.checkout import SimCheckout
-from mesh.testing.venue_sim.peer_manager import SimPeerManager
+from mesh.testing.venue_sim.peer_manager import SimPeerManager, address_of
 from mesh.testing.venue_sim.process import ProcessEnvironment, SimProcess
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.storage import SimStorage
@@ -32,11 +33,7 @@ class DeviceEnvironment(ProcessEnvironment, Protocol):
 
     def make_process(self, device: SimDevice) -> SimProcess: ...
 
-    def peers(self, device: SimDevice, *, across: bool) -> list[SimDevice]:
-        """Return the running devices that `device` can reach; without `across`, of other zones only gateways."""
-        ...
-
-    def invalidate_zone_index(self) -> None: ...
+    def network_changed(self) -> None: ...
 
     def on_screen(self, device: SimDevice, screen: Screen) -> None: ...
 
@@ -82,6 +79,9 @@ class SimDevice:
         self.clock_offset_ms = 0
         self.links_wanted = links_wanted
         self.peer_manager: SimPeerManager | None = None
+        self.address = address_of(self.name, zone)
+        self.static_peers: tuple[Address, ...] = ()
+        self.saved_contacts: tuple[Contact, ...] = ()
 
     @property
     def certificate(self) -> DeviceCertificate:
@@ -149,12 +149,17 @@ class SimDevice:
 
     def restart(self) -> None:
         """Stop the program and start it again at once. A device that is off stays off."""
+        if self.process is not None:
+            self.switch_off()
+            self.boot()
+
+    def switch_off(self) -> None:
+        """Stop the program until the next :meth:`boot`."""
         if self.process is None:
             return
         if self.checkout is not None:
             self.checkout.on_power_loss()
-        self._end_process("restart")
-        self.boot()
+        self._end_process("stop")
 
     def _end_process(self, reason: str) -> None:
         process, self.process, self.checkout, self.peer_manager = self.process, None, None, None
@@ -178,17 +183,25 @@ class SimDevice:
             self.peer_manager.schedule_discovery()
 
     def move_to(self, zone: str) -> None:
-        self.zone = zone
-        self.world.invalidate_zone_index()
+        """Carry the device to another zone, and tell its program so."""
         self.peer_manager = None
+        self._relocate(zone)
         if self.process is not None:
-            for link in list(self.process.links.values()):
-                self.world.network.reset(link.end.connection)
             self.process.on_moved(self.zone_name)
             self._start_peer_manager(self.process)
 
+    def roam_to(self, zone: str) -> None:
+        """Carry the device to another zone's network. It goes on announcing the zone that it had."""
+        if zone != self.zone:
+            self.zone_names[zone] = self.zone_name
+            self._relocate(zone)
+
+    def _relocate(self, zone: str) -> None:
+        self.zone, self.address = zone, address_of(self.name, zone)
+        for link in [] if self.process is None else list(self.process.links.values()):
+            self.world.network.reset(link.end.connection)
+        self.world.network_changed()
+
     def _start_peer_manager(self, process: SimProcess) -> None:
-        self.peer_manager = SimPeerManager(
-            self, process, self.world.devices, lambda across: self.world.peers(self, across=across)
-        )
-        self.peer_manager.schedule_discovery()
+        self.peer_manager = SimPeerManager(self, process, self.world.devices)
+        self.peer_manager.start()

@@ -120,7 +120,7 @@ class FaultInjector:
         first, second = (self._world.devices[end.owner] for end in connection.ends)
         if first.peer_manager is None or not second.is_up or not self._world.network.can_reach(first, second):
             return False
-        first.peer_manager.connect(second)
+        first.peer_manager.connect(second, second.certificate.node)
         return True
 
     def _pair_cut(self) -> bool:

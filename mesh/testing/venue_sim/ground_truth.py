@@ -56,6 +56,8 @@ class GroundTruth:
     """Every value that an office set, by field of `ConfiguredLimits`."""
     stalled: list[str] = field(default_factory=list)
     """The conditions that the liveness check was still waiting for at its deadline."""
+    unreached: list[str] = field(default_factory=list)
+    """The layouts in which devices that could reach each other did not converge."""
     false_verdicts: set[str] = field(default_factory=set)
     """Nights that were wrongly reported as complete, or that never became complete."""
     bands: list[SimWristband] = field(default_factory=list)

@@ -1,7 +1,8 @@
 """Simulated discovery, dialling and handshakes for the production link policy (:mod:`mesh.replication.link_policy`).
 
-Discovery reports the running, reachable devices, and reports them again after a restart or a change of zone. It does
-not report power cuts, so dialling a dead peer takes seconds to time out.
+While multicast works, discovery reports the running, reachable devices, and reports them again after a restart or a
+move. It does not report power cuts, so dialling a dead peer takes seconds to time out. Dials go to the addresses in the
+production address book.
 
 The dialling end finishes its handshake first, and the listening end when the dialler's first bytes arrive. Each decides
 alone whether to admit the other, so the two ends of crossing dials can see them in a different order.
@@ -9,13 +10,17 @@ alone whether to admit the other, so the two ends of crossing dials can see them
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Mapping, Sequence
+import hashlib
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from ipaddress import IPv6Address
 from typing import Final, Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.replication import overlay_events
+from mesh.replication.address_book import AddressBook, Effect, Route, Share
+from mesh.replication.contacts import Address, Contact
+from mesh.replication.events import ContactsReceived
 from mesh.replication.link_policy import Connection, Refused, create_overlay
 from mesh.replication.messages import Bye, encode_message
 from mesh.testing.venue_sim.process import SimProcess
@@ -26,12 +31,21 @@ DISCOVERY_DELAY_S: Final = (0.2, 1.0)
 DIAL_TIMEOUT_S: Final = (0.5, 3.0)
 
 
+def address_of(name: str, zone: str) -> Address:
+    """Return the listening address that a zone's network gives a device."""
+    return str(IPv6Address(b"\xfd" + hashlib.sha256(f"{name} {zone}".encode()).digest()[:15])), 7400
+
+
 class SimPeer(NetworkHost, Protocol):
     """The part of `SimDevice` that peer managers use, of their own device and of others."""
 
     peer_manager: SimPeerManager | None
     links_wanted: int
     boots: int
+    is_honest: bool
+    address: Address
+    static_peers: tuple[Address, ...]
+    saved_contacts: tuple[Contact, ...]
 
     @property
     def certificate(self) -> DeviceCertificate: ...
@@ -61,28 +75,59 @@ class _Handshake:
 class SimPeerManager:
     """The peer manager of one process in one zone. A restart or move replaces it, which disables its timers."""
 
-    def __init__(
-        self,
-        device: SimPeer,
-        process: SimProcess,
-        devices: Mapping[str, SimPeer],
-        find_peers: Callable[[bool], Sequence[SimPeer]],
-    ) -> None:
-        """`find_peers(across_zones)` returns the running devices that this device can discover."""
-        self._world, self._device, self._process = process.world, device, process
-        self._devices, self._find_peers = devices, find_peers
+    def __init__(self, device: SimPeer, process: SimProcess, devices: Mapping[str, SimPeer]) -> None:
+        self._world, self._device, self._process, self._devices = process.world, device, process, devices
+        self._static = {f"{host}:{port}": [(host, port)] for host, port in device.static_peers}
         self.overlay = create_overlay(
-            device.certificate, process.node, process.rng.uniform, process.world.clock.now, wanted=device.links_wanted
+            device.certificate,
+            process.node,
+            process.rng.uniform,
+            process.world.clock.now,
+            static_peers=tuple(self._static),
+            wanted=device.links_wanted,
         )
+        self._book = AddressBook(Contact(self.overlay.node, device.zone_name, (), self.overlay.is_gateway))
+        self._routes: dict[int, Route] = {}
         self.instance = f"{device.name} {device.boots}".encode()
-        self._discovered: dict[str, tuple[str, int]] = {}
-        """The zone and boot count of each peer when it was last reported, by name."""
+        self._discovered: dict[str, tuple[Address, int]] = {}
+        """The address and boot count of each peer when it was last reported, by name."""
         self._discovery_pending = False
         self._wake_at_us: int | None = None
 
     @property
     def _is_current(self) -> bool:
         return self._device.peer_manager is self
+
+    def start(self) -> None:
+        self._apply(self._book.restore(self._device.saved_contacts))
+        self._schedule_tick()
+        self.schedule_discovery()
+
+    def on_link_event(self, event: overlay_events.Event | ContactsReceived) -> None:
+        """Pass the process's report about a link to the overlay and the address book."""
+        if isinstance(event, ContactsReceived):
+            self._apply(self._book.on_contacts(event.link, event.contacts))
+            return
+        self.handle(event)
+        match event:
+            case overlay_events.LinkReady(link, zone) if link in self._process.links:
+                end, route = self._process.links[link].end, self._routes[link]
+                self._apply(
+                    self._book.on_ready(link, end.peer.node, zone, route, is_extended=end.connection.is_extended)
+                )
+            case overlay_events.LinkClosed(link):
+                self._routes.pop(link, None)
+                self._book.on_closed(link)
+            case _:
+                pass
+
+    def _apply(self, effects: list[Effect]) -> None:
+        for effect in effects:
+            if isinstance(effect, Share):
+                self._process.send_message(effect.link, effect.message)
+            else:
+                self.handle(effect)
+        self._device.saved_contacts = self._book.confirmed()
 
     def schedule_discovery(self) -> None:
         """Run discovery after a short delay, unless it is already scheduled."""
@@ -97,15 +142,13 @@ class SimPeerManager:
         for effect in self.overlay.handle(event, self._world.clock.now):
             match effect:
                 case overlay_events.Dial(candidate):
-                    self._dial(candidate)
+                    self._dial(candidate, self._static.get(candidate) or self._book.addresses(candidate))
                 case overlay_events.Drop(link, reason):
                     self._process.disconnect(link, reason)
         self._schedule_tick()
 
     def _schedule_tick(self) -> None:
-        deadline = self.overlay.deadline()
-        if deadline == math.inf:
-            return
+        deadline = max(self.overlay.deadline(), self._world.clock.now)
         # Round up, as `SimProcess._schedule_tick` does.
         moment = int(deadline * US_PER_S) + 2
         if moment != self._wake_at_us:
@@ -115,7 +158,6 @@ class SimPeerManager:
     def _wake(self, moment: int) -> None:
         if self._wake_at_us == moment:
             self._wake_at_us = None
-            self._discover()
             self.handle(overlay_events.Tick())
 
     def _on_discovery_due(self) -> None:
@@ -124,45 +166,42 @@ class SimPeerManager:
 
     def _discover(self) -> None:
         """Report the peers that have appeared, restarted or moved since the last call."""
-        if not self._is_current:
+        if not self._is_current or not self._world.network.has_multicast:
             return
-        for name, (zone, _) in list(self._discovered.items()):
-            peer = self._devices[name]
-            if peer.zone_name != zone:
-                del self._discovered[name]
-                self.handle(overlay_events.CandidateLost(peer.certificate.node))
-        for peer in self._find_peers(self.overlay.bridges):
-            announcement = (peer.zone_name, peer.boots)
-            if self._discovered.get(peer.name) != announcement and peer.peer_manager is not None:
-                self._discovered[peer.name] = announcement
-                is_gateway = peer.peer_manager.overlay.is_gateway
-                self.handle(overlay_events.CandidateFound(peer.certificate.node, peer.zone_name, is_gateway))
+        for peer in self._devices.values():
+            announcement = peer.address, peer.boots
+            if self._discovered.get(peer.name) != announcement and self._answers(peer):
+                assert peer.peer_manager is not None
+                self._discovered[peer.name], overlay = announcement, peer.peer_manager.overlay
+                contact = Contact(overlay.node, peer.zone_name, (peer.address,), overlay.is_gateway)
+                self._apply(self._book.on_discovered(contact))
+
+    def _answers(self, peer: SimPeer) -> bool:
+        is_other = peer.certificate.serial != self._device.certificate.serial  # Also excludes clones.
+        return is_other and peer.peer_manager is not None and self._world.network.can_reach(self._device, peer)
 
     # -- Dialling --------------------------------------------------------------------------------------------------
 
-    def _dial(self, candidate: str) -> None:
-        # A device listens on a new port after a change of zone, so its earlier address no longer works.
-        matching = [
-            peer
-            for peer in self._find_peers(self.overlay.bridges)
-            if peer.name in self._discovered
-            and self._discovered[peer.name][0] == peer.zone_name
-            and peer.certificate.node == candidate
-        ]
-        if matching:
-            self.connect(self._process.rng.choice(matching))
+    def _dial(self, candidate: str, addresses: list[Address]) -> None:
+        """Try each address in turn."""
+        if not addresses or not self._is_current:
+            self._world.clock.after(0, lambda: self.handle(overlay_events.DialFailed(candidate)))
+            return
+        address, *others = addresses
+        peer = next((peer for peer in self._devices.values() if peer.address == address), None)
+        if peer is not None and self._answers(peer):
+            self.connect(peer, candidate)
         else:
-            pause = self._process.rng.uniform(*DIAL_TIMEOUT_S)
-            self._world.clock.after(pause, lambda: self.handle(overlay_events.DialFailed(candidate)))
+            self._world.clock.after(self._process.rng.uniform(*DIAL_TIMEOUT_S), lambda: self._dial(candidate, others))
 
-    def connect(self, peer: SimPeer) -> None:
+    def connect(self, peer: SimPeer, candidate: str) -> None:
         """Start a handshake with a peer, whether or not there is a link to it."""
         listener = peer.peer_manager
         pause = self._world.network.handshake_s(self._device, peer)
-        self._world.clock.after(pause, lambda: self._finish_dial(peer, listener))
+        self._world.clock.after(pause, lambda: self._finish_dial(peer, listener, candidate))
 
-    def _finish_dial(self, peer: SimPeer, listener: SimPeerManager | None) -> None:
-        device, network, candidate = self._device, self._world.network, peer.certificate.node
+    def _finish_dial(self, peer: SimPeer, listener: SimPeerManager | None, candidate: str) -> None:
+        device, network = self._device, self._world.network
         if not self._is_current:
             return
         if listener is None or peer.peer_manager is not listener or not network.can_reach(device, peer):
@@ -170,13 +209,16 @@ class SimPeerManager:
             return
         inbound = _Handshake()
         near, far = network.open((device, _Handshake(), device.certificate), (peer, inbound, peer.certificate))
+        near.connection.is_extended = device.is_honest and peer.is_honest  # A thief ignores a revocation.
         inbound.finish = lambda data: listener.accept(far, self.instance, data)
         if not self._admit(near, Connection(peer.certificate, listener.instance, candidate)):
-            self.handle(overlay_events.DialFailed(candidate, candidate))
+            self.handle(overlay_events.DialFailed(candidate, peer.certificate.node))
+        elif not near.in_flight:  # The office waits for the listener's hello.
+            self._world.clock.after(network.handshake_s(device, peer), lambda: inbound.receive(far.number, b""))
 
     def accept(self, end: ConnectionEnd, instance: bytes, data: bytes) -> None:
         """Finish an inbound handshake with the process `instance`, whose first bytes are `data`."""
-        if not self._is_current:
+        if not self._is_current or not end.up:
             self._world.network.reset(end.connection)
         elif self._admit(end, Connection(end.peer, instance, None)):
             self._process.receive(end.number, data)
@@ -196,6 +238,8 @@ class SimPeerManager:
             return False
         if decision.replaces is not None:
             process.disconnect(decision.replaces.link, decision.replaces.reason)
+        host, port = self._devices[end.other.owner].address
+        self._routes[end.number] = Route(host, None if connection.candidate is None else port, (self._device.address,))
         end.handler = process
         process.link_up(end)
         self.handle(decision.opened)

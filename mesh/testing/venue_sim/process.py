@@ -24,7 +24,7 @@ from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
 from mesh.replication import events, overlay_events
 from mesh.replication.link_policy import LinkPolicy
-from mesh.replication.messages import Bye, encode_message
+from mesh.replication.messages import Bye, Message, encode_message
 from mesh.replication.node import Node
 from mesh.replication.slow_links import SlowLinkDetector
 from mesh.shell.storage.loading import load_stores
@@ -59,7 +59,7 @@ class ProcessEnvironment(Protocol):
         """Record that a device closed a link because of a protocol violation."""
         ...
 
-    def notify_peer_manager(self, device: str, event: overlay_events.Event) -> None: ...
+    def notify_peer_manager(self, device: str, event: overlay_events.Event | events.ContactsReceived) -> None: ...
 
     def on_batch_sent(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None: ...
 
@@ -218,7 +218,9 @@ class SimProcess:
                 self._on_link_progress(effect, link)
             case events.Note(text):
                 self.notes.append(text)
-            case events.PeerPlan() | events.ContactsReceived():
+            case events.ContactsReceived():
+                self.world.notify_peer_manager(self.name, effect)
+            case events.PeerPlan():
                 pass
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync, link: int) -> None:
@@ -368,7 +370,7 @@ class SimProcess:
         self.links[end.number] = _Link(end, detector)
         self.world.trace.note(self.world.clock.now_us, self.name, f"link to {end.peer.name}")
         self._watch_stalls(end.number)
-        self.post(events.LinkUp(end.number, end.peer))
+        self.post(events.LinkUp(end.number, end.peer, end.connection.is_extended))
 
     def _watch_stalls(self, number: int) -> None:
         if self.alive and (link := self.links.get(number)) is not None:
@@ -391,7 +393,7 @@ class SimProcess:
     def disconnect(self, number: int, reason: str) -> None:
         """Close a link gracefully. The node is told first, so that it sends nothing after `Bye`."""
         self.post(events.LinkDown(number))
-        self._send(number, encode_message(Bye(reason)))
+        self.send_message(number, Bye(reason))
         self._close(events.Close(number, reason, blame_peer=False))
 
     def next_packet(self, number: int) -> bytes | None:
@@ -420,6 +422,9 @@ class SimProcess:
     def on_moved(self, zone: str) -> None:
         self.world.trace.note(self.world.clock.now_us, self.name, f"moved to {zone}")
         self.post(events.ZoneChanged(zone))
+
+    def send_message(self, number: int, message: Message) -> None:
+        self._send(number, encode_message(message))
 
     def _send(self, number: int, data: bytes) -> None:
         link = self.links.get(number)

@@ -22,6 +22,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication import overlay_events
+from mesh.replication.events import ContactsReceived
 from mesh.replication.frontier import Frontier
 from mesh.testing.scenario import Adversary, Fault, LinkQuality, Scenario, ZoneConfig, sample_scenario
 from mesh.testing.venue_sim.bootstrap import BootstrapLog
@@ -88,7 +89,6 @@ class World:
             directory = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="tapmesh-sim-")))
         self.authority = VenueAuthority(f"{scenario.name} {seed}")
         self.devices: dict[str, SimDevice] = {}
-        self._zones: dict[str, list[SimDevice]] | None = None
         self.gateways: dict[str, SimGateway] = {}
         self.all_gateways: list[SimGateway] = []
         self._boot_hooks: dict[str, Callable[[SimDevice, SimProcess], None]] = {}
@@ -177,7 +177,6 @@ class World:
         self.devices[name] = device
         device.zone_names = dict(self.truth.zone_names)
         device.card_terminal.failure_rate = self.scenario.people.card_trouble
-        self.invalidate_zone_index()
         return device
 
     def _enrol_adversary(self, kind: str, index: int) -> EnrolledDevice:
@@ -202,8 +201,6 @@ class World:
         process = device.program(self, device.enrolled, device.storage, device.zone_name, device.rng)
         process.name = device.name
         process.clock_offset_ms = device.clock_offset_ms
-        if Role.COURIER in device.certificate.roles:
-            process.node.zone_bound = True
         return process
 
     def on_booted(self, device: SimDevice) -> None:
@@ -214,7 +211,7 @@ class World:
                 process,
                 self.settlement,
                 device.rng,
-                lambda: not self.uplink_down and device.zone not in self.network.zones_down,
+                partial(self.has_uplink, device),
                 self.scenario.gateway_poll_s,
             )
             self.gateways[device.name] = gateway
@@ -222,37 +219,17 @@ class World:
         hook = self._boot_hooks.get(device.name)
         if hook is not None:
             hook(device, process)
-        self.network_changed(None if device.name in self.gateways else device.zone)
+        self.network_changed()
 
-    def peers(self, device: SimDevice, *, across: bool) -> list[SimDevice]:
-        gateways = [self.devices[name] for name in self.gateways if self.devices[name].zone != device.zone]
-        return [
-            other
-            for other in (self.devices.values() if across else self._devices_by_zone().get(device.zone, []) + gateways)
-            if other.certificate.serial != device.certificate.serial  # Also excludes its clones.
-            and other.is_up
-            and self.network.can_reach(device, other)
-        ]
+    def has_uplink(self, device: SimDevice) -> bool:
+        return not self.uplink_down and device.zone not in self.network.zones_down | self.network.uplinks_down
 
-    def _devices_by_zone(self) -> dict[str, list[SimDevice]]:
-        if self._zones is None:
-            self._zones = {}
-            for device in self.devices.values():
-                self._zones.setdefault(device.zone, []).append(device)
-        return self._zones
-
-    def invalidate_zone_index(self) -> None:
-        self._zones = None
-
-    def network_changed(self, zone: str | None = None) -> None:
-        """Reset unreachable connections and trigger discovery: everywhere, or only in `zone` and on gateways."""
+    def network_changed(self) -> None:
+        """Reset unreachable connections and trigger discovery."""
         self.network.reset_unreachable(self.devices.__getitem__)
-        near = self.devices.values() if zone is None else self._devices_by_zone().get(zone, ())
-        for device in near:
-            device.schedule_discovery()
-        if zone is not None:
-            for name in self.gateways:
-                self.devices[name].schedule_discovery()
+        for device in self.devices.values():
+            if device.zone not in self.network.zones_down:
+                device.schedule_discovery()
 
     @property
     def honest(self) -> list[SimDevice]:
@@ -330,10 +307,10 @@ class World:
         self.truth.blamed.append((device, peer, reason))
         self.trace.note(self.clock.now_us, device, f"blames {peer}", detail=reason)
 
-    def notify_peer_manager(self, device: str, event: overlay_events.Event) -> None:
+    def notify_peer_manager(self, device: str, event: overlay_events.Event | ContactsReceived) -> None:
         peer_manager = self.devices[device].peer_manager
         if peer_manager is not None:
-            peer_manager.handle(event)
+            peer_manager.on_link_event(event)
 
     def on_batch_sent(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None:
         self.truth.sent[to] += count
@@ -373,13 +350,13 @@ class World:
         if not self.is_healed:
             self.fired[Fault.ZONE_DOWN.value] += 1
             self.network.zones_down.add(zone.name)
-            self.network_changed(zone.name)
+            self.network_changed()
             self.clock.after(cycle_rng.uniform(*zone.down_s), partial(self._bring_zone_up, zone, cycle_rng))
 
     def _bring_zone_up(self, zone: ZoneConfig, cycle_rng: random.Random) -> None:
         if not self.is_healed:
             self.network.zones_down.discard(zone.name)
-            self.network_changed(zone.name)
+            self.network_changed()
             self.clock.after(cycle_rng.uniform(*zone.up_s), partial(self._take_zone_down, zone, cycle_rng))
 
     def _walk(self, device: SimDevice, route: tuple[str, ...], index: int, dwell_s: float, walk_s: float) -> None:
@@ -401,6 +378,8 @@ class World:
         self.trace.note(self.clock.now_us, "world", "heal")
         self.network.zones_down.clear()
         self.network.blocked_pairs.clear()
+        self.network.uplinks_down.clear()
+        self.network.has_multicast = True
         self.network.isolated_zones = {zone.name for zone in self.scenario.zones if not zone.connected}
         self.uplink_down = False
         for device in self.devices.values():

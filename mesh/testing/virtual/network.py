@@ -87,6 +87,8 @@ class SimConnection:
     """The zones of both ends: one, or two if the connection crosses the backbone."""
     ends: tuple[ConnectionEnd, ConnectionEnd] = field(init=False)
     broken: bool = False
+    is_extended: bool = False
+    """True if the handshake negotiated the messages that earlier releases lack."""
 
 
 class NetworkHost(Protocol):
@@ -130,10 +132,13 @@ class SimNetwork:
         """Zones whose access point is off."""
         self.isolated_zones: set[str] = set()
         """Zones that are disconnected from the backbone."""
+        self.uplinks_down: set[str] = set()
+        """Zones that have no path to the ledger."""
+        self.has_multicast = True
         self.blocked_pairs: set[frozenset[str]] = set()
         """Pairs of device names that cannot reach each other."""
         self.connections: dict[SimConnection, None] = {}
-        self.observers: list[Callable[[bytes], None]] = []
+        self.observers: list[Callable[[SimConnection, bytes], None]] = []
         """Callbacks for every packet sent. A packet consists of complete length-prefixed frames."""
         self._last_number = 0
 
@@ -205,7 +210,7 @@ class SimNetwork:
         self.stats.packets += 1
         self.stats.bytes += len(data)
         for observer in self.observers:
-            observer(data)
+            observer(end.connection, data)
         transmit_us = round(len(data) * 8 * 1000 / quality.rate_kbit_s)
         end.busy_until_us = max(end.busy_until_us, now) + transmit_us
         latency_us = self._latency_us(quality)
