@@ -1,6 +1,6 @@
 """The address book: where other devices can be dialled, with or without multicast. It performs no I/O.
 
-It merges three sources into the overlay's candidates (docs/spec/overlay.md, "Addresses"):
+It merges three sources into the overlay's candidates (docs/spec/addresses.md):
 
 * **Discovered** contacts come from mDNS, and last as long as their records.
 * **Confirmed** contacts come from a link to the device itself. They are saved across restarts. Only these are passed

@@ -37,7 +37,9 @@ from mesh.shell.net.mdns import (
     register,
 )
 from mesh.shell.net.network import Endpoint
+from mesh.shell.net.peer_cache import PeerCache
 from mesh.shell.net.probe import Prober, ProbeResult, ProbeVerdict
+from mesh.shell.net.routes import dialable_addresses
 from mesh.shell.service.program import UnknownZone, choose_zone
 from mesh.shell.system.output import Json
 
@@ -101,6 +103,9 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     if survey is None:
         todo = "plug in the cable or join the bar's Wi-Fi; until then, sales continue but are not synced"
         return [Diagnosis("network", Severity.BAD, f"no network available for discovery ({problem})", todo)]
+    if not settings.is_off("mdns") and not any(result.is_usable for result in survey.probes.values()):
+        survey.probes.update(saved := _probe_saved(prober, interfaces))
+        peers = [*peers, *saved]
     checks = [_check_addresses(local_addresses), _check_multicast(survey, peers), _check_peers(survey, peers)]
     if zone_bound:
         text = "this device does not sync with other zones, so a copied wristband can pay once in each"
@@ -110,6 +115,13 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
         alert = duplicate_alert(identity.certificate.name, f"the other is at {duplicates[0]}", is_own=True)
         checks.append(Diagnosis(alert.code, Severity.BAD, alert.text, alert.todo))
     return checks
+
+
+def _probe_saved(prober: Prober, interfaces: Sequence[str] | None) -> dict[str, ProbeResult]:
+    """Test the latest peers at their saved addresses. Return only successes: the others may be switched off."""
+    saved = [one for contact in PeerCache(prober.identity).contacts[-PROBES_AT_ONCE:] for one in contact.addresses]
+    addresses = [str(Endpoint(*local)) for one in saved for local in dialable_addresses(interfaces, one)]
+    return {address: result for address, result in _probe_all(prober, addresses, ()).items() if result.is_usable}
 
 
 def _configured_zone(device: ExaminedDevice, requested: str | None, identity: Identity) -> str | None:
@@ -145,7 +157,7 @@ def _check_multicast(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
         return Diagnosis("multicast", Severity.GOOD, "works: this device receives its own announcement", facts=facts)
     text = "this device does not receive its own announcement: multicast (UDP port 5353) is blocked on this machine"
     if any(result.is_usable for address, result in survey.probes.items() if address in peers):
-        message = f"{text}; the configured peers are still reachable"
+        message = f"{text}; known peers are still reachable"
         return Diagnosis("multicast", Severity.REMARK, message, None, facts)
     todo = (
         "open the port in the firewall, or configure a peer: pass --peer ADDRESS:PORT or set peer = "

@@ -140,7 +140,7 @@ class PerNetworkZeroconf(Zeroconf):
         if out.is_query():
             super().async_send(out, addr, port, v6_flow_scope, transport)
         elif addr is not None:
-            source = _source_towards(addr, v6_flow_scope)
+            source = source_towards(addr, v6_flow_scope)
             filtered = _filter_addresses(
                 out, set() if source is None else addresses_on_same_network(source, self._here)
             )
@@ -164,7 +164,7 @@ def _is_allowed(record: Any, addresses: Collection[bytes]) -> bool:
     return record.type not in _ADDRESS_RECORDS or record.address in addresses
 
 
-def _source_towards(addr: str, v6_flow_scope: tuple[()] | tuple[int, int]) -> str | None:
+def source_towards(addr: str, v6_flow_scope: tuple[()] | tuple[int, int]) -> str | None:
     """Return the source address that the kernel would use to reach `addr`. Sends nothing."""
     family = socket.AF_INET6 if ":" in addr else socket.AF_INET
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:

@@ -395,6 +395,11 @@ class Network:
             overlay, dial, self._disconnect, addresses, nursery, book, resolve, self.send, self._cache.update
         )
 
+    def addresses_of(self, node: str) -> list[Endpoint]:
+        """Return a device's discovered, saved and shared addresses, best first."""
+        peers = self._peer_manager
+        return [] if peers is None else [Endpoint(*address) for address in peers.book.addresses(node, peers.resolve)]
+
     def _notify_peer_manager(self, event: Event) -> None:
         if self._peer_manager is not None:
             self._peer_manager.handle(event)

@@ -1,4 +1,4 @@
-"""The file in which a device remembers its port and its peers' addresses (docs/spec/overlay.md, "Addresses").
+"""The file in which a device remembers its port and its peers' addresses (docs/spec/addresses.md).
 
 It is disposable. A file that is damaged, or belongs to another device, counts as empty, and failed writes are ignored.
 """

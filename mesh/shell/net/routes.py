@@ -12,7 +12,7 @@ import trio
 
 from mesh.replication.address_book import Route
 from mesh.replication.contacts import Address
-from mesh.shell.net.mdns import _source_towards, own_addresses
+from mesh.shell.net.mdns import own_addresses, source_towards
 from mesh.shell.net.tls_stream import TlsStream
 
 
@@ -47,4 +47,4 @@ def dialable_addresses(interfaces: Collection[str] | None, address: Address) -> 
         return [(f"{ip}%{own.interface_index}", port) for own in own_addresses(interfaces) if own.ip.version == 6]
     if interfaces is None or any(own.reaches(ip) for own in own_addresses(interfaces)):
         return [address]
-    return [address] if _source_towards(address[0], ()) in interfaces else []
+    return [address] if source_towards(address[0], ()) in interfaces else []
