@@ -30,7 +30,7 @@ from mesh.shell.system.files import read_file
 @click.argument("plan_file", metavar="[PLAN.toml]", required=False, type=FILE)
 @click.option("--example", is_flag=True, help="Print a commented example PLAN.toml and exit.")
 @click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers in a zone; repeatable.")
-@click.option("--gateway", "gateways", multiple=True, metavar="ZONE", help="Zone with a gateway; repeatable.")
+@click.option("--gateway", "gateways", multiple=True, metavar="ZONE", help="Zone with an uplink; repeatable.")
 @click.option("--network", "networks", multiple=True, metavar="ZONE,ZONE", help="Zones on one network; repeatable.")
 @click.option("--outage", "outages", multiple=True, metavar="ZONE=6m/40m", help="Offline for 6 of every 40 minutes.")
 @click.option(
@@ -63,7 +63,7 @@ def plan(plan_file: Path | None, plot: Path | None, *, example: bool, in_json: b
 
     Describe the venue with a file, with options, or both. --zone, --outage and --blackout override one zone of the
     file. --gateway, --network and --courier replace the file's whole list. 'none' clears a value. Zones exchange logs
-    through a gateway on a common network, or through a courier.
+    over a common network, through the ledger if both have a gateway, or by courier.
 
     \b
     Examples:

@@ -61,14 +61,10 @@ def warnings(plan: VenuePlan) -> list[str]:
     messages = []
     if not any(zone.gateway for zone in plan.zones):
         messages.append("No zone has a gateway, so no money settles in this plan: name one with --gateway ZONE.")
-    messages += [
-        f"The network {','.join(network)} has no gateway. Readers of different zones sync only through a gateway "
-        f"or a courier, so it connects nothing: add a gateway to one of its zones."
-        for network in plan.networks
-        if not plan.has_gateway(network)
-    ]
     reached = {name for network in plan.networks for name in network}
     reached |= {stop for courier in plan.couriers for stop in plan.stops(courier)}
+    if sum(zone.gateway for zone in plan.zones) > 1:
+        reached |= {zone.name for zone in plan.zones if zone.gateway and not zone.metered}
     unreachable = [zone.name for zone in plan.zones if zone.name not in reached]
     if unreachable and len(plan.zones) > 1:
         messages.append(f"No network or courier reaches {', '.join(unreachable)}.")

@@ -123,7 +123,7 @@ def causes(plan: VenuePlan, zones: Sequence[PlannedZone]) -> list[PlanVariant]:
     hub = _hub(plan)
     variants = []
     for zone in zones:
-        if zone.outage is not None and plan.is_online(zone.name):
+        if zone.outage is not None and _has_links(plan, zone):
             variants.append(PlanVariant(f"the outages of {zone.name}", _with_zone(plan, replace(zone, outage=None))))
         if zone.blackout is not None:
             variants.append(
@@ -143,7 +143,7 @@ def changes(plan: VenuePlan, zones: Sequence[PlannedZone]) -> list[PlanVariant]:
         if not plan.is_online(zone.name) and hub is not None:
             text = f"a network from {zone.name} to the gateway in {hub}"
             variants.append(PlanVariant(text, replace(plan, networks=(*plan.networks, (zone.name, hub)))))
-        if zone.outage is not None and plan.is_online(zone.name):
+        if zone.outage is not None and _has_links(plan, zone):
             shorter = replace(zone, outage=_halve(zone.outage))
             variants.append(PlanVariant(f"halving the outages of {zone.name}", _with_zone(plan, shorter)))
         if zone.blackout is not None:
@@ -209,6 +209,10 @@ def _slowest_zones(plan: VenuePlan, samples: Sequence[CloneSample]) -> list[Plan
     return list(dict.fromkeys([*ranked[:ZONES_TO_CHANGE], *hubs[:1]]))
 
 
+def _has_links(plan: VenuePlan, zone: PlannedZone) -> bool:
+    return zone.gateway or any(zone.name in network for network in plan.networks)
+
+
 def _hub(plan: VenuePlan) -> str | None:
     return next((zone.name for zone in plan.zones if zone.gateway), None)
 
@@ -237,5 +241,6 @@ def _mean(values: Sequence[float]) -> float:
     return fsum(min(value, PLAN_HORIZON_S) for value in values) / len(values)
 
 
-def _rank(result: VariantResult) -> tuple[float, float, str]:
-    return result.every_reader_s.p99, result.every_reader_mean_s, result.text
+def _rank(result: VariantResult) -> tuple[float, float]:
+    """Equally good variants keep their order, so a network precedes a further uplink."""
+    return result.every_reader_s.p99, result.every_reader_mean_s

@@ -1,9 +1,10 @@
 """A time-varying contact graph of the venue, and earliest-arrival times over it.
 
-Nodes are zones and couriers. Two nodes exchange their entries while they are in contact:
+Nodes are zones, couriers and the ledger. Two nodes exchange their entries while they are in contact:
 
 * a courier and a zone, while the courier is there and the zone's access point works;
-* a zone and a gateway's zone on the same network, while neither has an outage and both access points work.
+* two zones on one network, while neither has an outage and both access points work;
+* a gateway's zone and the ledger, on the same condition. A metered uplink downloads no sales.
 
 All processes are stationary, so time 0 is not special. Each zone and courier has its own random stream, which makes
 plans comparable seed by seed: adding a courier or removing an outage can only make arrivals earlier.
@@ -19,7 +20,7 @@ from random import Random
 from typing import Final, Protocol
 
 from mesh.limits import PLAN_HORIZON_S
-from mesh.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, OutagePattern, VenuePlan
+from mesh.planning.plan import CONTACT_SETUP_S, GOSSIP_S, UPLINK_S, CourierRoute, OutagePattern, VenuePlan
 
 
 class UpTimes(Protocol):
@@ -132,7 +133,8 @@ def next_exchange_s(needed: tuple[UpTimes, ...], at_s: float) -> float:
     return inf
 
 
-_Edge = tuple[int, tuple[UpTimes, ...]]
+_Edge = tuple[int, tuple[UpTimes, ...], float]
+"""The target node, what must be up to reach it, and the delay."""
 _NEVER: Final = AlwaysDown()
 
 
@@ -142,11 +144,18 @@ class ContactGraph:
     def __init__(self, plan: VenuePlan, seed: int) -> None:
         self.zones = [zone.name for zone in plan.zones]
         self._local = [_up_times(zone.blackout, seed, f"blackout {zone.name}") for zone in plan.zones]
-        self._outward = [_up_times(zone.outage, seed, f"outage {zone.name}") for zone in plan.zones]
-        self._edges: list[list[_Edge]] = [[] for _ in range(len(plan.zones) + len(plan.couriers))]
-        for network in plan.networks:
-            for gateway in (zone.name for zone in plan.zones if zone.gateway and zone.name in network):
-                self._join_network(gateway, network)
+        self._outward = [
+            local + _up_times(zone.outage, seed, f"outage {zone.name}")
+            for zone, local in zip(plan.zones, self._local, strict=True)
+        ]
+        self._networks = [set(map(self.zones.index, network)) for network in plan.networks]
+        ledger = len(plan.zones) + len(plan.couriers)
+        self._edges: list[list[_Edge]] = [[] for _ in range(ledger + 1)]
+        for index, zone in enumerate(plan.zones):
+            if zone.gateway:
+                self._edges[index].append((ledger, self._outward[index], UPLINK_S))
+            if zone.gateway and not zone.metered:
+                self._edges[ledger].append((index, self._outward[index], UPLINK_S))
         for number, courier in enumerate(plan.couriers):
             rng = named_rng(seed, f"courier {number}")
             if courier.wanders:
@@ -162,6 +171,7 @@ class ContactGraph:
         """
         origin = self.zones.index(zone)
         arrivals = [inf] * len(self._edges)
+        unreached = set(range(len(self.zones)))
         queue: list[tuple[float, int]] = []
         heappush(queue, (next_exchange_s(self._local[origin], at_s) + GOSSIP_S, origin))
         while queue:
@@ -169,21 +179,15 @@ class ContactGraph:
             if reached >= arrivals[node]:
                 continue
             arrivals[node] = reached
-            for other, needed in self._edges[node]:
-                if arrivals[other] == inf:
-                    arrival = next_exchange_s(needed, reached) + GOSSIP_S
-                    if arrival < inf:
-                        heappush(queue, (arrival, other))
-        return arrivals
-
-    def _join_network(self, gateway: str, network: tuple[str, ...]) -> None:
-        hub = self.zones.index(gateway)
-        for name in dict.fromkeys(network):
-            zone = self.zones.index(name)
-            if zone != hub:
-                needed = self._local[zone] + self._outward[zone] + self._local[hub] + self._outward[hub]
-                self._edges[zone].append((hub, needed))
-                self._edges[hub].append((zone, needed))
+            unreached.discard(node)
+            neighbours = {other for network in self._networks if node in network for other in network & unreached}
+            links = [(other, self._outward[node] + self._outward[other], GOSSIP_S) for other in neighbours]
+            for other, needed, delay_s in self._edges[node] + links:
+                if arrivals[other] == inf and (arrival := next_exchange_s(needed, reached) + delay_s) < inf:
+                    heappush(queue, (arrival, other))
+                    if arrival == reached + GOSSIP_S:  # No path is faster, so other neighbours need not try.
+                        unreached.discard(other)
+        return arrivals[:-1]
 
     def _join_courier(self, node: int, courier: CourierRoute, phase: float) -> None:
         step_s = courier.round_s / len(courier.stops)
@@ -198,8 +202,8 @@ class ContactGraph:
 
     def _add_contact(self, node: int, zone: int, stays: UpTimes) -> None:
         needed = (stays, *self._local[zone])
-        self._edges[zone].append((node, needed))
-        self._edges[node].append((zone, needed))
+        self._edges[zone].append((node, needed, GOSSIP_S))
+        self._edges[node].append((zone, needed, GOSSIP_S))
 
 
 def named_rng(seed: int, name: str) -> Random:

@@ -19,6 +19,8 @@ CONTACT_SETUP_S: Final = 2.0
 """Time from coming into range to being synchronised. mDNS discovery takes 1.1 to 1.3 s and the TLS handshake 5 ms. A
 link then transfers tens of thousands of entries a second (docs/PERFORMANCE.md).
 """
+UPLINK_S: Final = 2.5
+"""Assumed delay of an upload to the ledger, and of a download: half of the 5 s target for the path between sites."""
 CYCLE_S_MIN: Final = 60.0
 """Shortest round of a courier and shortest mean time from one outage to the next."""
 ANYWHERE: Final = "any"
@@ -59,6 +61,9 @@ class PlannedZone:
     blackout: OutagePattern | None = None
     """Access point failures. No device in the zone reaches any other, including couriers and gateways."""
     gateway: bool = False
+    """True if a device there has an uplink to the ledger."""
+    metered: bool = False
+    """True if that uplink leaves out other sites' sales."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +112,7 @@ class VenuePlan:
 
     zones: tuple[PlannedZone, ...]
     networks: tuple[tuple[str, ...], ...]
-    """Groups of connected zones. Entries cross a network only through its gateways (`mesh.core.zone`)."""
+    """Groups of zones whose devices can link directly."""
     couriers: tuple[CourierRoute, ...]
     money: SpendingModel
     thief: ThiefModel
@@ -136,13 +141,11 @@ class VenuePlan:
         return tuple(zone.name for zone in self.zones) if courier.wanders else courier.stops
 
     def is_online(self, name: str) -> bool:
-        """True if the zone has a gateway or shares a network with one."""
-        return self.zone(name).gateway or any(
-            name in network and self.has_gateway(network) for network in self.networks
-        )
-
-    def has_gateway(self, network: tuple[str, ...]) -> bool:
-        return any(zone.gateway and zone.name in network for zone in self.zones)
+        """True if the zone has a gateway or reaches one over networks."""
+        reached = {name}
+        while more := {zone for network in self.networks if reached & set(network) for zone in network} - reached:
+            reached |= more
+        return any(zone.gateway and zone.name in reached for zone in self.zones)
 
 
 def parse_length(text: str) -> float:

@@ -51,9 +51,9 @@ readers = 6
 [[zone]]
 name = "gate"
 readers = 4
-gateway = true                     # a gateway here forwards sales to the settlement service
+gateway = true                     # a device here syncs with the ledger
 
-[[network]]                        # zones that a cable or a radio bridge joins to a gateway
+[[network]]                        # zones that a cable or a radio bridge joins
 zones = ["main", "food", "gate"]
 
 [[courier]]                        # a staff member who carries data on a phone
@@ -209,7 +209,8 @@ def _parse_draft(values: Mapping[str, Any]) -> PlanDraft:
             copies.duration("revoked") if "revoked" in copies.values else None,
         ),
         zones=tuple(
-            _zone(table) for table in _table_array(values, "zone", ("name", "readers", "gateway", "outage", "blackout"))
+            _zone(table)
+            for table in _table_array(values, "zone", ("name", "readers", "gateway", "metered", "outage", "blackout"))
         ),
         networks=tuple(table.zones("zones") for table in _table_array(values, "network", ("zones",))),
         couriers=tuple(
@@ -243,6 +244,7 @@ def _zone(table: _Table) -> PlannedZone:
         table.outage("outage"),
         table.outage("blackout"),
         table.boolean("gateway"),
+        table.boolean("metered"),
     )
 
 

@@ -225,9 +225,7 @@ def test_option_error_is_reported_even_if_the_file_is_also_invalid(tmp_path):
 
 def test_suspicious_plans_get_a_warning():
     alone = PlanDraft(zones=example_plan().zones, networks=(("food", "main"),)).plan()
-    message = " ".join(warnings(alone))
-    assert "The network food,main has no gateway" in message
-    assert "No network or courier reaches forest, gate" in message
+    assert warnings(alone) == ["No network or courier reaches forest, gate."]
     assert warnings(example_plan()) == []
 
 

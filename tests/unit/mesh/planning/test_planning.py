@@ -16,6 +16,7 @@ from mesh.planning.figures import Quantiles, draw_samples, group_clones, last_zo
 from mesh.planning.plan import (
     CONTACT_SETUP_S,
     GOSSIP_S,
+    UPLINK_S,
     BadPlan,
     CourierRoute,
     OutagePattern,
@@ -26,6 +27,7 @@ from mesh.planning.plan import (
     format_length,
     parse_length,
 )
+from mesh.planning.plan_file import read_plan
 
 MONEY = SpendingModel(balance_minor=5000, sale_minor=800, sales_per_reader_minute=1.5, per_tap_cap_minor=2000)
 ACCOMPLICE = ThiefModel(pace_s=60.0, travel_s=0.0)
@@ -140,11 +142,26 @@ def test_outages_delay_their_part_of_the_taps_by_their_mean_length():
     [
         (PlannedZone("north", 2, gateway=True), PlannedZone("south", 2, ALWAYS_DOWN)),
         (PlannedZone("north", 2, ALWAYS_DOWN, gateway=True), PlannedZone("south", 2)),
-        ISOLATED.zones,
     ],
 )
-def test_network_connects_zones_only_through_a_reachable_gateway(zones):
+def test_outage_at_either_end_cuts_a_network(zones):
     assert ContactGraph(replace(WIRED, zones=zones), 1).earliest_arrivals("south", 0.0) == [inf, GOSSIP_S]
+
+
+def test_zones_on_one_network_need_no_gateway():
+    plan = replace(WIRED, zones=ISOLATED.zones)
+    assert ContactGraph(plan, 1).earliest_arrivals("south", 0.0) == [2 * GOSSIP_S, GOSSIP_S]
+    gate = PlannedZone("gate", 0, gateway=True)
+    chain = replace(plan, zones=(*plan.zones, gate), networks=(*plan.networks, ("north", "gate")))
+    assert chain.is_online("south") and not plan.is_online("south")
+
+
+def test_sites_exchange_sales_through_the_ledger_but_a_metered_one_only_sends():
+    site = '[[zone]]\nname = "{}"\nreaders = 1\ngateway = true\n'
+    text = site.format("north") + site.format("south") + "metered = true"
+    graph = ContactGraph(read_plan("sites", text.encode()).draft.plan(), 1)
+    assert graph.earliest_arrivals("south", 0.0) == [GOSSIP_S + 2 * UPLINK_S, GOSSIP_S]
+    assert graph.earliest_arrivals("north", 0.0) == [GOSSIP_S, inf]
 
 
 def test_courier_meets_nobody_behind_a_dead_access_point():

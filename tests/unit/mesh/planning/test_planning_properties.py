@@ -9,7 +9,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import takewhile
+from itertools import permutations, takewhile
 from math import inf
 from pathlib import Path
 from typing import Final
@@ -124,17 +124,20 @@ def test_earliest_arrivals_match_bellman_ford(plan: VenuePlan, zone: str, at_s: 
     world = ContactGraph(plan, seed)
     origin = world.zones.index(zone)
     known = [inf] * len(world._edges)
-    known[origin] = _delivery_time(_intersect(world._local[origin]), at_s)
-    contacts = [(node, other, _intersect(needed)) for node, edges in enumerate(world._edges) for other, needed in edges]
+    known[origin] = _delivery_time(_intersect(world._local[origin]), at_s) + GOSSIP_S
+    edges = [(node, *edge) for node, edges in enumerate(world._edges) for edge in edges]
+    pairs = (pair for network in plan.networks for pair in permutations(map(NAMES.index, network), 2))
+    edges += [(one, other, world._outward[one] + world._outward[other], GOSSIP_S) for one, other in pairs]
+    contacts = [(node, other, _intersect(needed), delay_s) for node, other, needed, delay_s in edges]
     changed = True
     while changed:
         changed = False
-        for node, other, joint in contacts:
-            there = _delivery_time(joint, known[node])
+        for node, other, joint, delay_s in contacts:
+            there = _delivery_time(joint, known[node]) + delay_s
             if there < known[other]:
                 known[other], changed = there, True
     found = world.earliest_arrivals(zone, at_s)
-    near = [(slow, fast) for slow, fast in zip(known, found, strict=True) if min(slow, fast) < END_S - 1000]
+    near = [(slow, fast) for slow, fast in zip(known[:-1], found, strict=True) if min(slow, fast) < END_S - 1000]
     assert all(slow == pytest.approx(fast) for slow, fast in near)
 
 
@@ -156,7 +159,7 @@ def _intervals(times: UpTimes) -> list[tuple[float, float]]:
 
 def _delivery_time(joint: Sequence[tuple[float, float]], at_s: float) -> float:
     ready = (max(at_s, start + CONTACT_SETUP_S) for start, end in joint if max(at_s, start + CONTACT_SETUP_S) < end)
-    return min(ready, default=inf) + GOSSIP_S
+    return min(ready, default=inf)
 
 
 # -- Determinism -------------------------------------------------------------------------------------------------------
@@ -168,7 +171,7 @@ from mesh.planning.plan_file import EXAMPLE, read_plan
 plan = read_plan("example", EXAMPLE.encode()).draft.plan()
 print(json.dumps(as_json(analyse_plan(plan, 7, 200))))
 """
-_DIGEST: Final = "e3e4c24ae353f0dfa6810c6add7a08636b10307454bdbe6bdadae57b9b14df3c"
+_DIGEST: Final = "5ad3ab93261a3f51221b0176ef508817d3a02dc2f96ed4937c13927b7e1eb65d"
 """SHA-256 of the figures of the example's seed 7; the same on Python 3.11 and 3.12."""
 
 
