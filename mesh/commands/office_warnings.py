@@ -101,6 +101,8 @@ def chip_amount_lines(config: VenueConfig, amounts: Mapping[str, int]) -> Iterat
 
 def unreached_lines(result: PublishingRound) -> Iterator[str]:
     """Name every device that did not confirm, grouped by cause."""
+    if result.undelivered:
+        yield f"NOT DELIVERED: no device has confirmed {result.undelivered:,} entries stored here. Publish again."
     unreached = result.unreached()
     if not unreached:
         return

@@ -117,6 +117,7 @@ class AntiEntropy:
     ) -> None:
         """Start a comparison of the main or the quarantined logs if their digests differ and one is due."""
         self._progress.on_digest(link_id, digest)
+        self._progress.on_quarantine_digest(link_id, quarantine_digest)
         if self._exchange.on_received(link_id, digest, self._frontier.main_digest(), now):
             self._send_buckets(link_id, effects)
         if quarantine_digest == self._frontier.quarantine_digest():
@@ -226,6 +227,7 @@ class AntiEntropy:
     def _on_summary(self, link_id: int, summary: LogSummary) -> None:
         if summary.heads:
             self._record_peer_head(link_id, summary.log_id, max(summary.heads))
+            self._progress.on_summary(link_id, summary.log_id, max(summary.heads).seq)
         for head in summary.heads:
             if len(summary.heads) > 1 or not self._is_behind(summary.log_id, head):
                 self._offer(link_id, summary.log_id, head)

@@ -54,6 +54,8 @@ class PeerProgress:
     they_lack: EntryDeficit
     we_lack: EntryDeficit
     coming: InboundTransfer
+    unconfirmed_quarantined: tuple[tuple[bytes, range], ...] = ()
+    """Quarantined logs, each with the seqs that the peer has not confirmed. `in_step` and `they_lack` omit them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +134,9 @@ class _Link:
     """True if `digest` equalled ours when it arrived."""
     snapshots: list[_BucketSnapshot | None] = field(default_factory=lambda: [None] * BUCKETS_COUNT)
     """By bucket: the latest local state that the peer is known to have matched."""
+    quarantine_digest: bytes = b""
+    quarantined_seqs: dict[bytes, int] = field(default_factory=dict)
+    """The heights of quarantined logs in the peer's latest summaries."""
     plans: dict[bytes, _Plan] = field(default_factory=dict)
     received_at: float = 0.0
 
@@ -161,6 +166,13 @@ class ProgressTracker:
             if self._all is None or self._all[0] != digest:
                 self._all = digest, self._snapshot_all()
             state.snapshots = self._all[1].copy()
+
+    def on_quarantine_digest(self, link: int, digest: bytes) -> None:
+        self._links[link].quarantine_digest = digest
+
+    def on_summary(self, link: int, log_id: bytes, seq: int) -> None:
+        if log_id in self._frontier.quarantined:
+            self._links[link].quarantined_seqs[log_id] = seq
 
     def on_buckets(self, link: int, digests: Sequence[bytes]) -> None:
         state = self._links[link]
@@ -236,7 +248,15 @@ class ProgressTracker:
             they_lack=EntryDeficit(len(lacking), sum(lacking)),
             we_lack=EntryDeficit(len(ahead), sum(log.entries for log in ahead)),
             coming=_coming(state, now),
+            unconfirmed_quarantined=tuple(self._unconfirmed_quarantined(state)),
         )
+
+    def _unconfirmed_quarantined(self, state: _Link) -> Iterator[tuple[bytes, range]]:
+        if state.quarantine_digest != self._frontier.quarantine_digest():
+            for log_id in self._frontier.stored_quarantined():
+                seqs = range(state.quarantined_seqs.get(log_id, 0) + 1, self._held_seq(log_id) + 1)
+                if seqs and not self._is_telemetry(log_id):
+                    yield log_id, seqs
 
     def _grown_logs(self, state: _Link) -> Iterator[tuple[LogState, _BucketSnapshot | None]]:
         """Yield the logs that have grown since the peer last matched their bucket, with that snapshot."""

@@ -5,6 +5,7 @@ The overlay links it to a few devices per zone, so it then dials the other devic
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
@@ -14,7 +15,9 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
-from mesh.limits import DIALS_MAX
+from mesh.limits import BATCH_ENTRIES_MAX, DIALS_MAX
+from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
+from mesh.replication.progress import PeerProgress
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import distribute_missing_keys
 from mesh.shell.devices.notices import PeerInSync
@@ -29,6 +32,8 @@ _DIRECT_S: Final = 5.0
 """Timeout for a device whose address is known."""
 _COMPARE_S: Final = 2.0
 """The time that an out-of-sync peer gets to offer entries that the manager lacks."""
+_STALL_S: Final = 4 * QUARANTINE_PAUSE_S
+"""Timeout for progress of a peer that is downloading from the manager."""
 _POLL_S: Final = 0.1
 
 
@@ -40,6 +45,8 @@ class PublishingRound:
         """Devices that confirmed holding the manager's entries, by node name."""
         self.was_in_sync = False
         """True if the manager also received all entries of at least one of them."""
+        self.undelivered = 0
+        """Entries of other devices, such as those loaded from a disk, that no peer has confirmed."""
         self.discovered: dict[str, PeerFound] = {}
         """The latest announcement of each node."""
         self._network = network
@@ -57,10 +64,34 @@ class PublishingRound:
 
     async def _visit_all(self) -> None:
         await self._collect(_FIRST_S, _NEXT_S, is_done=lambda: False)
+        await self._hand_over()
         # Each device is tried at every address that it announces, and at least twice.
         while pending := [peer for peer in self._pending() if self._attempts[peer.node] < max(2, len(peer.addresses))]:
             for start in range(0, len(pending), DIALS_MAX):
                 await self._dial(pending[start : start + DIALS_MAX])
+
+    async def _hand_over(self) -> None:
+        """Stay until one peer has caught up, or none makes progress. The office may have the only copy of a sale."""
+        fewest, now = math.inf, trio.current_time
+        with trio.CancelScope() as stalled:
+            while peers := self._device.node.status(now()).peers:
+                self.undelivered = min(map(self._count_undelivered, peers))
+                if not self.undelivered:
+                    break
+                if self.undelivered < fewest:
+                    fewest, stalled.deadline = self.undelivered, now() + _STALL_S
+                await trio.sleep(5 * _POLL_S)
+        if fewest < math.inf:
+            await self._collect(_NEXT_S, _NEXT_S, is_done=lambda: False)
+
+    def _count_undelivered(self, peer: PeerProgress) -> int:
+        """Ignore a small lag, which live sales cause, and entries after a cutoff, which the peer may refuse."""
+        node, lag = self._device.node, peer.they_lack.entries
+        count = lag if lag > BATCH_ENTRIES_MAX and not self.was_in_sync else 0
+        for log_id, seqs in peer.unconfirmed_quarantined:
+            cutoffs = node.quotas.cutoffs(node.frontier.logs[log_id].genesis.certificate, log_id)
+            count += len(range(seqs.start, min(seqs.stop, max((cutoff.seq + 1 for cutoff in cutoffs), default=0))))
+        return count
 
     def unreached(self) -> list[DeviceCertificate]:
         """Return the devices in service that did not confirm."""

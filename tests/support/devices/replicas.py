@@ -5,6 +5,7 @@ from __future__ import annotations
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Role
+from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.support.devices.office import write_office
 from tests.support.factory import LogWriter
@@ -18,7 +19,8 @@ def store_logs(directory, *logs):
     store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
     with store.transaction():
         for log in logs:
-            put(store, log, 0, log.head_seq)
+            for first in range(0, len(log.entries), BATCH_ENTRIES_MAX):
+                put(store, log, first, first + BATCH_ENTRIES_MAX - 1)
     store.close()
 
 
