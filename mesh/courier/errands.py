@@ -25,7 +25,7 @@ class Stop(NamedTuple):
     zone: str
     bar: str | None = None
     gate: bool = False
-    """True for a whole zone with a gateway, where the phone's money has to go anyway."""
+    """True for a whole zone with an uplink. The phone's sales have to go there, and the ledger passes updates on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ def plan_errands(
 ) -> list[Errand]:
     """Return the errands of a phone that has `visited` the devices with these names.
 
-    `zones` has the zone of each device by serial, and `gates` the zones with a gateway.
+    `zones` has the zone of each device by serial, and `gates` the zones with an uplink.
     """
     errands = []
     for item in undelivered:

@@ -46,7 +46,7 @@ from mesh.shell.service.confirmations import bars_in_sync, confirm_updates, read
 from mesh.shell.service.program import Program
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
-from mesh.views.night.undelivered import find_undelivered, locate_devices
+from mesh.views.night.undelivered import find_undelivered, locate_devices, uplink_zones
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
@@ -213,8 +213,7 @@ class PhoneServer:
             observed |= {peer.peer.serial: peer.zone for peer in device.node.status(trio.current_time()).peers}
             zones = locate_devices(views, observed | {device.certificate.serial: device.node.zone})
             undelivered = find_undelivered(views, updates, zones, {bar.serial for bar in holders})
-            gateways = [one.serial for one in views.devices.all() if Role.GATEWAY in one.roles]
-            gates = {zones[serial] for serial in gateways if serial in zones and serial not in views.trust.revocations}
+            gates = uplink_zones(views, zones)
         errands = plan_errands(undelivered, zones, visited, gates)
         return errands, describe_errands(errands, undelivered, zones)
 

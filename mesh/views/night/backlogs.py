@@ -25,7 +25,7 @@ _NOUNS: Final[Mapping[str, str]] = {
 def backlogs_section(
     holdings: Holdings, presence: Mapping[int, Presence]
 ) -> tuple[tuple[ZoneBacklog, ...], list[Problem]]:
-    """Return the backlog of each zone, and a problem for each zone that needs a courier."""
+    """Return the backlog of each zone, and a problem for each zone that lacks an update."""
     observed = {serial: device.zone for serial, device in presence.items() if device.zone}
     backlogs = _find_backlogs(holdings.views, observed, holdings.certificate.serial)
     return backlogs, [problem for backlog in backlogs if (problem := _problem(backlog)) is not None]
@@ -53,7 +53,7 @@ def _problem(backlog: ZoneBacklog) -> Problem | None:
     text = f"Zone {backlog.zone} has not confirmed receiving {describe_updates(updates)}."
     if any(update.wristband is not None for update in updates):
         text += " A blocked wristband may still pay there."
-    remedy = f"Send a courier to {backlog.zone} and back."
+    remedy = f"Check the network or uplink of {backlog.zone}. If it has neither, send a courier there and back."
     return Problem("undelivered", Severity.WARNING, backlog.zone, text, remedy)
 
 

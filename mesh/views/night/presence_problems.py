@@ -95,8 +95,12 @@ def _observer_problem(
 
 
 def _is_cut_off(own: DeviceCertificate, live: LiveStatus, others: Sequence[Presence]) -> bool:
+    hears_others = any(other.is_active for other in others)
     if Role.SETTLEMENT in own.roles:
-        return not any(other.is_active for other in others)
+        return not hears_others
+    ledgers = (one for one in live.get("upstreams") or () if one["upstream"].startswith("https:"))
+    if hears_others and any(ledger["reached"] and not ledger["trouble"] for ledger in ledgers):
+        return False
     is_served = live.get("has_had_contact", True) and any(other.awaits_courier for other in others)
     return not live["peers"] and not is_served
 

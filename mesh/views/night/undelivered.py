@@ -46,6 +46,15 @@ def locate_devices(views: DeviceViews, observed: Mapping[int, str]) -> dict[int,
     return {serial: spelling[plain_zone(zones[serial])] for serial in stationary if zones.get(serial)}
 
 
+def uplink_zones(views: DeviceViews, zones: Mapping[int, str]) -> set[str]:
+    """Return the zones with a gateway, or with a bar whose last heartbeat reports a working uplink."""
+    logs = sorted(views.heartbeats.logs(), key=lambda log: (log.time_ms, log.log_id))
+    uplinks = {log.device.serial: log.newest.uplink for log in logs}
+    serials = {serial for serial, uplink in uplinks.items() if uplink is not None and uplink.down_s is None}
+    serials |= {device.serial for device in views.devices.all() if Role.GATEWAY in device.roles}
+    return {zones[serial] for serial in serials & zones.keys() if serial not in views.trust.revocations}
+
+
 def find_undelivered(
     views: DeviceViews, updates: Sequence[UrgentUpdate], zones: Mapping[int, str], holders: Collection[int] = ()
 ) -> list[UndeliveredUpdate]:

@@ -11,6 +11,7 @@ from mesh.views.config.automerge_document import ConfigEdit, make_change
 from mesh.views.night.assemble import night_report
 from mesh.views.night.report import Severity
 from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
+from mesh.views.night.undelivered import uplink_zones
 from tests.support.devices.telemetry import (
     GATE,
     HOUR_S,
@@ -61,6 +62,22 @@ def test_restarted_observer_is_cut_off_although_its_clock_resumed_where_it_stopp
 )
 def test_complete_night_keeps_the_observers_warnings(live, code):
     assert codes(switched_off(), 60, live) == {code}
+
+
+def test_observer_that_hears_the_bars_through_the_ledger_is_not_cut_off():
+    site, ledger = Site(), {"upstream": "https://ledger.example", "reached": True, "trouble": None}
+    site.beat(A, 0, next_s=10, uplink=UP)
+    for seconds, trouble, is_cut_off in ((5, None, False), (5, "timeout", True), (HOUR_S, None, True)):
+        live = status(GATE, upstreams=[ledger | {"trouble": trouble}])
+        assert ("observer_cut_off" in codes(site, seconds, live, is_complete=False)) is is_cut_off
+
+
+def test_couriers_may_deliver_to_a_bar_with_a_working_uplink():
+    site = Site()
+    site.beat(A, 0, uplink=UP)
+    site.beat(B, 0, uplink=UplinkState(60, 1))
+    site.load()
+    assert uplink_zones(site.views, {serial(A): "a", serial(B): "b", serial(GATE): "gate"}) == {"a", "gate"}
 
 
 def test_gateways_that_reach_only_each_other_are_stale():
