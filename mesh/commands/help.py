@@ -77,6 +77,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh device request --dir ./bar-a --name 'Bar A'",
         "tapmesh device accept bar-a.answer --dir ./bar-a",
         "tapmesh device load friday.starter --dir ./bar-a",
+        "tapmesh device load /media/card/var/lib/tapmesh/device --dir ./event",
         "tapmesh device settings --dir ./bar-a",
         "tapmesh device history --dir ./bar-a",
     ),

@@ -118,6 +118,8 @@ def revoke_command(  # noqa: PLR0913 - one parameter per option
     stolen device, find its last entry before the theft with --around, and pass that to --cut. Otherwise the thief's
     entries and forged balances stay valid. The effect is shown before anything is signed.
 
+    If a revoked device is found, import its entries with 'tapmesh device load', and then move the cutoff.
+
     \b
     Examples:
       tapmesh venue revoke "Bar A" --venue ./event --out bar-a-is-out.starter
@@ -188,7 +190,8 @@ def retire_command(name: str, venue: Path) -> None:
     if Role.SETTLEMENT in certificate.roles:
         echo(f"Bars wait for its ledger, so new sales do not count as settled until you run: {revoke}")
     else:
-        echo(f"If the old device reappears, run: {revoke}")
+        echo("If its disk is still readable, recover its sales with 'tapmesh device load'.")
+        echo(f"If anyone else may have its disk, run: {revoke}")
 
 
 @click.command("rotate-bundle-key")

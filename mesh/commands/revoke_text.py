@@ -116,6 +116,7 @@ def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:
     if not rows or rows[-1].entry.id in valid:
         yield "Entries that this office has not received yet will be invalid. To accept them later, sync with"
         yield "'tapmesh venue publish' and move the cutoff. '--cut held' accepts all of them, including a thief's."
+        yield "A revoked device cannot sync. If you have its disk, import its entries with 'tapmesh device load'."
 
 
 def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:

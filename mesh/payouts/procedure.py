@@ -209,9 +209,10 @@ def _caught_up(office: Office) -> Iterator[Holdings]:
         stalled, fewest = (0, unsent + unfetched) if is_progress else (stalled + 1, fewest)
         if stalled == _STALLED_SYNCS_MAX:
             cause = "this office lacks managers' entries that the ledger has" if unfetched else None
+            load = " or load a new ledger backup into it with 'tapmesh device load'" if unfetched else ""
             raise PayoutRefused(
                 f"{cause or 'the ledger has not received all entries of this office'}, so a double payment cannot be "
-                "ruled out. No file was written. Connect the office to a running gateway, and repeat the command"
+                f"ruled out. No file was written. Connect the office to a running gateway{load}, and repeat the command"
             )
         office.sync()
 

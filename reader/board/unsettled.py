@@ -25,6 +25,7 @@ from mesh.views.night.completeness import awaited_devices, measure_nights
 from mesh.views.night.drawers import drawer_shifts
 from mesh.views.night.nights import find_nights
 from mesh.views.night.registers import read_registers
+from mesh.views.night.remedies import LOAD_REVOKED
 from mesh.views.night.scope import NightIndex
 from mesh.views.wristbands.payouts import PayoutState
 from reader.orders.intent import decode_open_intents
@@ -40,7 +41,7 @@ _SYNC: Final = (
     "Keep this board running on a network with a gateway and the ledger, or send a courier there and back, until the "
     "acknowledgements arrive"
 )
-_REVOKED: Final = "it cannot sync: give the office this amount for the closing sheet, then add --force"
+_REVOKED: Final = f"it cannot sync: {LOAD_REVOKED}. Then add --force"
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from typing import Final
 
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.division import OPEN_STATES, DeviceProgress
-from mesh.views.night.remedies import Remedies
+from mesh.views.night.remedies import LOAD_REVOKED, Remedies
 from mesh.views.night.report import DeviceMoney, DeviceState, Presence, Problem, SellingDevice, Severity
 from mesh.views.night.wording import Wording
 
@@ -99,11 +99,17 @@ class BarDescription:
             return f"It is still in night {part.current_night}: type 'close' there, and again at the end of this night."
         return "When it has stopped selling, close the night there (type 'close')."
 
+    @property
+    def _fetch(self) -> str:
+        if self.progress.state is DeviceState.REVOKED:
+            return "Load its directory at the office with 'tapmesh device load'"
+        return "Connect it, or send a courier there"
+
     def _silent(self) -> Problem:
         part, heard_ms = self.progress.part, self.presence.heard_ms
         if heard_ms is None:
             text = f"{self._name} has made no contact yet{self._at_least}.{self._reached}"
-            return self._blocking("silent", text, f"Send a courier there. If it is unused, {self._write_off}")
+            return self._blocking("silent", text, f"{self._fetch}. If it is unused, {self._write_off}")
         reopened = " It has sold since it closed." if part.is_reopened else ""
         since = self.wording.clock(heard_ms)
         text = f"{self._name} has been silent since {since}{self._at_least}.{reopened}{self._reached}"
@@ -111,14 +117,14 @@ class BarDescription:
             text += f" A courier was due by {self.wording.clock(due_ms)}."
         if not part.numbers_nights or part.current_night > self.night:
             return self._blocking("silent", text, f"Check its power and its connection. {self._close()}")
-        remedy = f"Check its power, close the night there, and send a courier. If it is lost, {self._write_off}"
+        remedy = f"Check its power, and close the night there. {self._fetch}. If it is lost, {self._write_off}"
         return self._blocking("silent", text, remedy)
 
     def _lacking(self) -> Problem:
         state, missing = self.progress.state, self.progress.missing_entries
         if missing:
             text = f"{self._name} is {state}, but {_entries(missing)} not synced{self._at_least}.{self._reached}"
-            remedy = f"Connect it, or send a courier there. If the entries are lost, {self._write_off}"
+            remedy = f"{self._fetch}. If the entries are lost, {self._write_off}"
             return self._blocking("entries_missing", text, remedy)
         if self.progress.is_forked:
             text = f"{self._name} has closed, but its log has conflicting entries (a fork){self._at_least}."
@@ -135,7 +141,7 @@ class BarDescription:
         reason = f" ({part.write_off.reason})" if part.write_off.reason else ""
         text, remedy = (
             f"{self._name} is written off{reason}{self._at_least}.",
-            "If it turns up, start it: its sales still count.",
+            f"If it turns up, its sales still count: start it or, if it is revoked, {LOAD_REVOKED}.",
         )
         return Problem(
             "written_off", Severity.WARNING, part.device.name, text, remedy, self.money.missing_minor or None

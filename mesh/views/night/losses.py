@@ -27,7 +27,7 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups in the settlement report.",
     LossReason.UNEXPLAINED: "Look for an interrupted top-up of that wristband, and check that till's drawer.",
     LossReason.MISSING_ENTRIES: "Connect the tills that have not synced, or send a courier. This then clears.",
-    LossReason.REVOKED_DEVICE: "No guest is charged. Decide whether to pay the bar for these taps.",
+    LossReason.REVOKED_DEVICE: "No guest is charged. If these taps are genuine, move the device's cutoff.",
     LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and run 'tapmesh log verify'.",
     LossReason.UNFINISHED_TAP: "Start that reader and tap the wristband again. Until then, nothing is posted.",
     LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",

@@ -23,6 +23,7 @@ from mesh.views.night.missing_money import (
     find_missing_money,
 )
 from mesh.views.night.registers import LogTotals, read_registers
+from mesh.views.night.remedies import LOAD_REVOKED
 from mesh.views.night.report import (
     Case,
     DeviceMoney,
@@ -221,5 +222,5 @@ def _unattributed_problems(
         remedy = "Connect the bars that have not synced, or send a courier. This then clears."
         revoked = holdings.views.trust.revocations
         if any(device.name in names and device.serial in revoked for device in holdings.views.devices.all()):
-            remedy += " A revoked bar cannot sync: its taps are not in the ledger, so add them to the closing sheet."
+            remedy += f" A revoked bar cannot sync. If you have it, {LOAD_REVOKED}."
         yield Problem("missing_taps", Severity.WARNING, subject, text, remedy, amounts.total())

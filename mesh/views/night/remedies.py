@@ -5,9 +5,12 @@ from __future__ import annotations
 import shlex
 from collections import Counter
 from collections.abc import Container, Iterable
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name
+
+LOAD_REVOKED: Final = "load its directory at the office with 'tapmesh device load', and move its cutoff"
 
 
 class Remedies:
