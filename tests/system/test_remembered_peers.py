@@ -1,17 +1,33 @@
-"""Real programs that find each other without mDNS, each in a network namespace."""
+"""Real programs that find each other without mDNS."""
 
 import socket
 
 import pytest
+import trio
 
 from mesh.core.kinds import Role
+from mesh.shell.devices.device import open_device
+from mesh.shell.doctor.checks import ExaminedDevice, Severity
+from mesh.shell.doctor.network import check_network
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.inbound import DEFAULT_PORTS
 from mesh.shell.net.peer_cache import PeerCache
 from mesh.shell.net.routes import dialable_addresses
-from tests.support.processes.commands import NODE
-from tests.support.processes.nodes import NO_HEARTBEATS, Enrolled, aborts, own_venue, stop, until_linked, until_stored
-from tests.support.processes.programs import eventually
+from tests.support.processes.commands import NODE, VENUE
+from tests.support.processes.deployment import create_office, enrol, peer_option
+from tests.support.processes.nodes import (
+    LOOPBACK,
+    NO_HEARTBEATS,
+    Enrolled,
+    aborts,
+    own_venue,
+    stop,
+    until_linked,
+    until_note,
+    until_stored,
+)
+from tests.support.processes.programs import Program, eventually, run_ok
+from tests.support.releases import unpack
 
 pytestmark = pytest.mark.full
 
@@ -99,3 +115,37 @@ def test_remembered_addresses_are_dialled_only_through_the_chosen_interface(plac
             assert dialable_addresses([host.address], (peer, 7420))
             assert not dialable_addresses(["127.0.0.1"], (peer, 7420))
         assert not dialable_addresses([host.address], ("127.0.0.1", 7420))
+
+
+def test_office_publishes_to_every_device_that_its_one_peer_knows(tmp_path, programs):
+    office, names = create_office(tmp_path / "event"), [f"bar {number}" for number in range(6)]
+
+    def run_node(name, *peers):
+        options = ("--dir", enrol(office, name, "reader"), "--json", "--no-mdns", *LOOPBACK, *map(peer_option, peers))
+        return programs.enter_context(Program(NODE, "run", *options))
+
+    hub = run_node("hub", *map(run_node, names))
+    until_linked(hub, *names)
+    assert "NOT REACHED" not in run_ok(VENUE, "publish", "--venue", office, peer_option(hub), *LOOPBACK)
+    assert PeerCache(load_identity(office / "manager")).port == 0
+
+
+def test_released_device_syncs_is_remembered_and_is_refused_in_words_that_it_knows(tmp_path, bars, programs):
+    options = ("--dir", bars[1].directory, "--zone", "north", "--json", "--no-mdns", NO_HEARTBEATS, *LOOPBACK)
+    old = programs.enter_context(Program(NODE, "run", *options, tree=unpack("f832ccff", tmp_path / "released")))
+    bars[0].append(*aborts(3))
+    with bars[0].node(peer_option(old)) as new:
+        until_stored(old, 4)
+        stop([new])
+    (bars[0].directory / "device.toml").write_text('zone = "north"\ninterface = "127.0.0.1"\n')
+    checks = {check.name: check for check in check_network(ExaminedDevice(bars[0].directory, None, 0.0))}
+    assert checks["peers"].severity is Severity.GOOD
+
+    async def revoke():
+        async with open_device(bars[0].directory) as device:
+            await device.apply_revocation(bars[1].device.venue.revocation(bars[1].device))
+
+    trio.run(revoke)
+    with bars[0].node():
+        until_note(old, "B was revoked")
+        eventually(lambda: not saved(bars[0]))
