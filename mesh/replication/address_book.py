@@ -84,6 +84,9 @@ class AddressBook:
         """Return the contacts to save and pass to :meth:`restore` after a restart, oldest first."""
         return tuple(self._confirmed.values())
 
+    def is_announced(self, node: str) -> bool:
+        return node in self._discovered
+
     def addresses(self, node: str, resolve: Callable[[Address], list[Address]] = lambda one: [one]) -> list[Address]:
         """Return the addresses to try, in order. The sources take turns, so that none hides another.
 

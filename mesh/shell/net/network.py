@@ -395,6 +395,10 @@ class Network:
             overlay, dial, self._disconnect, addresses, nursery, book, resolve, self.send, self._cache.update
         )
 
+    def is_announced(self, node: str) -> bool:
+        """Return True if mDNS currently reports a device."""
+        return self._peer_manager is not None and self._peer_manager.book.is_announced(node)
+
     def addresses_of(self, node: str) -> list[Endpoint]:
         """Return a device's discovered, saved and shared addresses, best first."""
         peers = self._peer_manager

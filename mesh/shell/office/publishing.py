@@ -54,6 +54,7 @@ class PublishingRound:
         self._retired = retired
         self._notices = self._device.subscribe()
         self._confirmed_versions: dict[str, object] = {}
+        self._lacks_multicast = False
         self._attempts = Counter[str]()
         network.on_found = lambda peer: self.discovered.update({peer.node: peer})
 
@@ -64,11 +65,22 @@ class PublishingRound:
 
     async def _visit_all(self) -> None:
         await self._collect(_FIRST_S, _NEXT_S, is_done=lambda: False)
+        # Where mDNS works, a remembered device that it does not announce is switched off, and not worth waiting for.
+        self._lacks_multicast = self._network.settings.mdns and not all(map(self._network.is_announced, self.reached))
+        self._add_remembered()
         await self._hand_over()
         # Each device is tried at every address that it announces, and at least twice.
         while pending := [peer for peer in self._pending() if self._attempts[peer.node] < max(2, len(peer.addresses))]:
             for start in range(0, len(pending), DIALS_MAX):
                 await self._dial(pending[start : start + DIALS_MAX])
+                self._add_remembered()
+
+    def _add_remembered(self) -> None:
+        """Let saved and shared addresses stand in for announcements. Each device that is visited shares more."""
+        for node in (device.node for device in self._expected()) if self._lacks_multicast else ():
+            if node not in self.discovered and (addresses := self._network.addresses_of(node)):
+                hosts = tuple(address.host for address in addresses if address.port == addresses[0].port)
+                self.discovered[node] = PeerFound(node, hosts, addresses[0].port, "", node)
 
     async def _hand_over(self) -> None:
         """Stay until one peer has caught up, or none makes progress. The office may have the only copy of a sale."""
