@@ -70,7 +70,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "catalogue": ("tapmesh catalogue publish prices.csv --venue ./event", "tapmesh catalogue show --venue ./event"),
     "courier": (
         "tapmesh courier run --dir ./phone --zone north",
-        "walk south                               (type this on arrival in zone south)",
+        "walk south                               (type this in a rehearsal with --separate-zones)",
         "tapmesh courier poster /etc/hostapd/wlan0.conf --out poster.html",
     ),
     "device": (
