@@ -1,5 +1,7 @@
 """Released versions, unpacked from the git history so that tests can run them beside this one."""
 
+import fcntl
+import hashlib
 import shutil
 import subprocess
 import sys
@@ -17,8 +19,24 @@ HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
 """Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
 
 
-def unpack(commit, directory):
-    """Unpack a release and its automerge into `directory`, for use as the `tree` of a program."""
+def unpack(commit, link):
+    """Make `link` point to a release and its automerge, for use as the `tree` of a program.
+
+    The tree must not be changed. It is kept in the virtual environment, so that it is compiled only once.
+    """
+    cache = Path(sys.prefix, "releases")
+    cache.mkdir(exist_ok=True)
+    tree = cache / f"{commit}-{hashlib.sha256(Path(__file__).read_bytes()).hexdigest()[:8]}"
+    with (cache / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not tree.exists():
+            shutil.rmtree(cache / "partial", ignore_errors=True)
+            _extract(commit, cache / "partial").rename(tree)
+    link.symlink_to(tree)
+    return link
+
+
+def _extract(commit, directory):
     unless_system(has=shutil.which("git") is not None, lacking="this machine has no `git`")
     directory.mkdir(exist_ok=True)
     archive = directory / "source.zip"
