@@ -111,7 +111,7 @@ def test_gateway_saves_the_age_of_its_backlog_without_being_scraped(tmp_path):
     with reserved_port() as port:
         with start_gateway(bar, f"https://{HOST}:{port}") as gateway:
             gateway.until("unreachable")
-            eventually(lambda: threading.Event().wait(0.1) or (bar.directory / BACKLOG_FILE).exists())
+            eventually((bar.directory / BACKLOG_FILE).exists)
         with start_gateway(bar, f"https://{HOST}:{port}") as gateway:
             gateway.until("unreachable")
             assert Scrape(gateway).value("tapmesh_backlog_age_seconds") >= OBSERVE_S

@@ -1,16 +1,13 @@
 """A small event run with real programs, as tests/ondisk records it for each release and continues it."""
 
 import json
-import subprocess
-import time
 from contextlib import ExitStack
 
-from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
 from tests.support.paths import TREE
 from tests.support.processes.commands import CARD_TERMINAL, TAPMESH
 from tests.support.processes.deployment import LISTEN
-from tests.support.processes.programs import Program, free_udp_port, run_ok
+from tests.support.processes.programs import Program, eventually, free_udp_port, run_ok
 
 
 class Event(ExitStack):
@@ -59,39 +56,4 @@ class Event(ExitStack):
         """Wait until the bar's status document meets `condition`."""
         wait_until(lambda: condition(json.loads(self.run("status", self.directory / "bar", "--json"))))
 
-    def wait_until_settled(self):
-        """Wait until the bar holds the ledger's acknowledgement of all its money entries."""
-        self.wait_for_bar(
-            lambda status: all(
-                log["receipt_seq"] == log["head_seq"] for log in status["own"]["logs"] if log["lane"] == "MONEY"
-            )
-        )
-
-    def vouchers(self):
-        """Return the numbers of the vouchers that the office printed."""
-        _, *rows = (self.directory / "vouchers.csv").read_text(encoding="ascii").splitlines()
-        return [row.split(",")[0] for row in rows]
-
-    def report(self, command, device):
-        """Return the JSON lines that a reporting command prints for a device."""
-        output = self.run(*command.split(), "--dir", self.directory / device, "--json")
-        return [json.loads(line) for line in output.splitlines()]
-
-
-def unpack_event(commit, directory):
-    """Return the event that a released version recorded, extracted into `directory`."""
-    archive = TREE / "tests/ondisk/events" / f"{commit}.tar.gz"
-    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive], cwd=directory, check=True)
-    return Event(directory)
-
-
-def phone_address(program):
-    """Return the address at which a running device serves phones."""
-    return program.first("phones")["address"]
-
-
-def wait_until(condition):
-    """Repeat a blocking query until it is true. The deadline only ends a test that hangs."""
-    deadline = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < deadline
+    wait_until = eventually

@@ -239,10 +239,12 @@ def run_ok(command: str, *arguments: str | Path, tree: Path = TREE) -> str:
 
 
 def eventually(condition: Callable[[], object]) -> None:
-    """Repeat a check that runs a command, until it holds."""
-    deadline = time.monotonic() + DEADLINE_S
+    """Repeat a check until it holds. Back off, so that the awaited programs get the CPU."""
+    started = time.monotonic()
     while not condition():
-        assert time.monotonic() < deadline, "the condition did not come to hold"
+        waited_s = time.monotonic() - started
+        assert waited_s < DEADLINE_S, "the condition did not come to hold"
+        time.sleep(min(waited_s / 4, 0.5))
 
 
 def unwrap(text: str) -> str:
