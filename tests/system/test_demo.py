@@ -59,8 +59,6 @@ def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tm
     assert held.returncode == 0, held.stdout + held.stderr
     assert "Bar A" in held.stdout
     assert "Bar C" in held.stdout
-    flipped = check_case("--flip", tmp_path / "case.cbor", tmp_path / "venue.pem")
-    assert flipped.returncode == 0, flipped.stdout + flipped.stderr
 
 
 @pytest.mark.full
@@ -87,7 +85,7 @@ def test_verbose_adds_the_logs_of_the_processes(tmp_path):
 
 
 @pytest.mark.full
-def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
+def test_story_fits_one_screen_and_its_proof_survives_no_bit_flip(tmp_path):
     command = [sys.executable, "-m", "mesh", "demo"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
     assert done.returncode == 0, done.stderr
@@ -96,6 +94,8 @@ def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
     assert "[Bar A]" not in done.stdout
     assert "the north has not confirmed it" in done.stdout
     assert done.stdout.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in done.stdout
+    flipped = check_case("--flip", tmp_path / "case.cbor", tmp_path / "venue.pem")
+    assert flipped.returncode == 0, flipped.stdout + flipped.stderr
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,6 @@ class UdpAntenna:
             yield
 
 
-@pytest.mark.long
 @pytest.mark.proves("C10")
 def test_keyed_wristbands_resist_phones_copies_and_a_stolen_reader(tmp_path, stack):
     run_acceptance(tmp_path, stack, (UdpAntenna(), UdpAntenna()))

@@ -43,9 +43,9 @@ async def test_three_hundred_devices_stay_connected_and_a_gateway_still_settles(
     with world.service() as service:
         address = service.until("ready")["address"]
         clients = [world.client(name, address) for name in names]
-        for wave in range(4):  # In waves, so that the handshake timeout does not measure this machine's speed.
+        for wave in range(30):  # In waves, so that the handshake timeout does not measure this machine's speed.
             async with trio.open_nursery() as nursery:
-                for client in clients[wave::4]:
+                for client in clients[wave::30]:
                     nursery.start_soon(client.receipts, 0)
         assert status(world, 0, "--json")["settlement"]["devices_connected"] == 300
         async with connected(world, "gateway", address) as gateway:

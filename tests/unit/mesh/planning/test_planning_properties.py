@@ -30,6 +30,7 @@ from mesh.planning.plan import (
     ThiefModel,
     VenuePlan,
 )
+from tests.support.tiers import examples
 
 TREE: Final = Path(__file__).resolve().parents[4]
 NAMES: Final = ("north", "south", "forest", "gate")
@@ -118,7 +119,7 @@ def test_detection_times_are_ordered_and_spending_is_bounded(plan: VenuePlan, se
 
 
 @pytest.mark.full
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(_plans(), st.sampled_from(NAMES), st.floats(0.0, 3600.0), SEEDS)
 def test_earliest_arrivals_match_bellman_ford(plan: VenuePlan, zone: str, at_s: float, seed: int) -> None:
     world = ContactGraph(plan, seed)
