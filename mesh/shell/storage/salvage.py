@@ -34,9 +34,12 @@ _KEY_MAX: Final = 1 << 62
 _GENESES: Final = "SELECT number, genesis FROM log WHERE number >= ? ORDER BY number"
 _STORE_ROWS: Final = "SELECT number, log, last_seq - first_seq + 1 FROM run WHERE number >= ? ORDER BY number"
 _STORE_ROW: Final = "SELECT first_seq, last_seq - first_seq + 1, entries FROM run WHERE number = ?"
+_STORE_ROW_COUNT: Final = "SELECT count(log) FROM run INDEXED BY run_place"
 _LEDGER_HEIGHTS: Final = "SELECT log, max(seq) + 1 FROM head WHERE log >= ? GROUP BY log ORDER BY log"
 _LEDGER_ENTRIES: Final = "SELECT seq, data FROM entry WHERE seq >= ? AND log = ? ORDER BY seq"
 _READ_ERRORS: Final = (apsw.Error, UnicodeError)
+_INCOMPLETE: Final = "is damaged: some of its entries cannot be found"
+"""Damage can also hide rows without any error from SQLite."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,16 +98,20 @@ class SourceFile:
         db.set_busy_timeout(BUSY_TIMEOUT_MS)
         if not parameters:  # The WAL has no index file, so nobody is using it. This mode builds the index in memory.
             db.pragma("locking_mode", "exclusive")
+        db.execute("BEGIN")  # One snapshot, in case the source is running.
         application = db.pragma("application_id")
         if application == _LEDGER_APPLICATION_ID:
             lengths = Counter(dict(self._scan(_LEDGER_HEIGHTS, (int, int))))
-            return lengths, lambda log: self._scan(_LEDGER_ENTRIES, (int, bytes), log)
+            return lengths, lambda log: self._read_ledger_log(log, lengths[log])
         if application != APPLICATION_ID:
             raise PeerError("it is neither a device's store nor a ledger, or was copied without its -wal file")
         lengths, rows = Counter(), defaultdict[int, "array[int]"](lambda: array("q"))
         for row, log, count in self._scan(_STORE_ROWS, (int, int, int)):  # The file's own index may be damaged.
             rows[log].append(row)
             lengths[log] += count
+        with suppress(*_READ_ERRORS):
+            if self._db.execute(_STORE_ROW_COUNT).get > sum(map(len, rows.values())):
+                self._report(_INCOMPLETE)
         return lengths, lambda log: chain.from_iterable(map(self._read_row, rows[log]))
 
     def _verify_genesis(self, copies: Iterator[bytes], root: VenueRoot) -> Genesis | None:
@@ -121,6 +128,14 @@ class SourceFile:
                 return genesis
         self._report(problem)
         return None
+
+    def _read_ledger_log(self, log: int, length: int) -> Iterator[tuple[int, bytes]]:
+        next_seq = 0
+        for seq, entry in self._scan(_LEDGER_ENTRIES, (int, bytes), log):
+            next_seq += seq == next_seq
+            yield seq, entry
+        if next_seq < length:
+            self._report(_INCOMPLETE)
 
     def _read_row(self, row: int) -> Iterator[tuple[int, bytes]]:
         assert self._db is not None

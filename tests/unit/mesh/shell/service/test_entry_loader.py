@@ -154,6 +154,16 @@ def test_entries_are_found_without_the_other_tables(tmp_path, receiver, table):
     assert stored(receiver, log) == set(log.entries)
 
 
+@pytest.mark.parametrize("write", [write_store, write_ledger])
+def test_damage_that_sqlite_overlooks_is_reported(tmp_path, receiver, write):
+    log = sales(20)
+    file = write(tmp_path / "source", log)
+    data = bytearray(file.read_bytes())
+    data[data.rindex(log.entries[-1]) // 4096 * 4096 + 4] -= 1  # The page's number of rows.
+    file.write_bytes(data)
+    assert "cannot be found" in load(file, receiver, exit_code=3)
+
+
 def test_both_branches_of_a_fork_are_loaded(tmp_path, receiver):
     log = sales(200)
     rival = log.fork(20)
@@ -245,7 +255,7 @@ def test_files_of_released_versions_are_read_whole(tmp_path, fixture):
         shutil.copytree(fixture, tmp_path / "old")
     else:
         subprocess.run(["tar", "-xzf", fixture, "-C", tmp_path], check=True)
-    root = read_device_certificates(next(tmp_path.rglob("settlement.db")).parent)[0]
+    root = read_device_certificates(next(tmp_path.rglob("own.db")).parent)[0]
     counts = {"own.db": "sum(last_seq - first_seq + 1) FROM run", "settlement.db": "count(*) FROM entry"}
     for path in (path for name in counts for path in tmp_path.rglob(name)):
         with closing(SourceFile(path, pytest.fail)) as source:
