@@ -200,6 +200,17 @@ class Forwarder:
         self._epoch, self._heads = answer.epoch, {} if self._ignores_heads else heads
         return bool(stale)
 
+    def on_listed(self, log_id: bytes, heads: tuple[Position, ...]) -> None:
+        """Record the service's new heads of one log, from which a log that arrives later gets its cursor."""
+        if not self._ignores_heads:
+            self._heads[log_id] = heads
+
+    def confirm(self, upstream: LocalHead) -> None:
+        """Advance a cursor past an entry that the service is known to store, so that it is not sent back."""
+        if not self._ignores_heads:
+            key = (upstream.log_id, upstream.branch)
+            self._cursors[key] = max(self._cursors.get(key, 0), upstream.head.seq + 1)
+
     def forget(self) -> None:
         """Drop all cursors and ignore the service's heads until :meth:`trust`, so that every log is resent in full."""
         self._ignores_heads = True
@@ -228,6 +239,9 @@ class Forwarder:
         return sorted(
             ranges, key=lambda r: (self._last_served.get(r.target.log_id, -1), r.target.log_id, r.target.branch)
         )
+
+    def is_sent(self, target: LocalHead) -> bool:
+        return self._cursor(target) > target.head.seq
 
     def next_to_send(self, missing: Sequence[MissingRange], lane: Callable[[bytes], Lane | None]) -> list[MissingRange]:
         """Select and order the ranges for the next upload, given the result of :meth:`missing`.

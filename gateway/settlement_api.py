@@ -8,7 +8,7 @@
     heads    = [epoch, [[log_id, [[seq, id], ...]], ...]]             GET /v1/heads
     page     = [epoch, next, more, [statement, ...]]                  GET /v1/receipts, /v1/checks, /v1/marks
     request  = [[epoch, ...], [succession, ...], [acknowledgement, ...]]      POST /v1/succession
-    logs     = [log_id(16), ...]                                      POST /v1/acknowledgements
+    logs     = [log_id(16), ...]                                      POST /v1/acknowledgements, /v1/log-receipts
 
 In routes and field names, a `run` is a batch of entries and a `receipt` is a signed acknowledgement. The `epoch` is a
 random id that changes when the ledger is restored. Every decoder raises a `PeerError` for invalid input.
@@ -131,7 +131,7 @@ def decode_succession_request(body: bytes) -> SuccessionRequest:
     match decode_array(body, bytes_max=(2 * EVIDENCE_PER_REQUEST_MAX + 1) * limits.ACK_BYTES_MAX):
         case [list(epochs), list(successions), list(receipts)]:
             return SuccessionRequest(
-                tuple(map(_parse_epoch, _parse_byte_strings(epochs, EPOCHS_PER_REQUEST_MAX, "epochs"))),
+                tuple(map(parse_epoch, _parse_byte_strings(epochs, EPOCHS_PER_REQUEST_MAX, "epochs"))),
                 _parse_byte_strings(successions, EVIDENCE_PER_REQUEST_MAX, "successions"),
                 _parse_byte_strings(receipts, EVIDENCE_PER_REQUEST_MAX, "receipts"),
             )
@@ -186,7 +186,7 @@ def decode_upload_response(body: bytes, runs_count: int) -> UploadResponse:
     """Parse the response to an upload of `runs_count` batches."""
     match decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX):
         case [bytes(epoch), list(outcomes), list(receipts)] if len(outcomes) == runs_count:
-            return UploadResponse(_parse_epoch(epoch), tuple(map(_parse_result, outcomes)), _parse_statements(receipts))
+            return UploadResponse(parse_epoch(epoch), tuple(map(_parse_result, outcomes)), _parse_statements(receipts))
         case _:
             raise BadSettlementMessage("an upload response must be [epoch, one result per batch, acknowledgements]")
 
@@ -198,10 +198,10 @@ def _parse_result(item: object) -> BatchResult:
         ):
             return BatchResult(
                 BatchStatus(code),
-                _parse_int(stored, limits.BATCH_ENTRIES_MAX),
-                _parse_int(known, limits.BATCH_ENTRIES_MAX),
-                _parse_int(set_aside, limits.BATCH_ENTRIES_MAX),
-                _parse_int(need_from, limits.ENTRY_SEQ_MAX),
+                parse_int(stored, limits.BATCH_ENTRIES_MAX),
+                parse_int(known, limits.BATCH_ENTRIES_MAX),
+                parse_int(set_aside, limits.BATCH_ENTRIES_MAX),
+                parse_int(need_from, limits.ENTRY_SEQ_MAX),
                 message,
             )
         case _:
@@ -216,25 +216,25 @@ def encode_heads(answer: HeadsResponse) -> bytes:
 def decode_heads(body: bytes) -> HeadsResponse:
     match decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX):
         case [bytes(epoch), list(logs)] if len(logs) <= limits.LOGS_MAX:
-            return HeadsResponse(_parse_epoch(epoch), tuple(map(_parse_log_heads, logs)))
+            return HeadsResponse(parse_epoch(epoch), tuple(map(parse_log_heads, logs)))
         case _:
             raise BadSettlementMessage("heads must be [epoch, [[log_id, heads], ...]]")
 
 
-def _parse_log_heads(item: object) -> LogHeads:
+def parse_log_heads(item: object) -> LogHeads:
     match item:
         case [bytes(log_id), list(heads)] if (
             len(log_id) == LOG_ID_BYTES and 1 <= len(heads) <= limits.BRANCHES_PER_LOG_MAX
         ):
-            return LogHeads(log_id, tuple(map(_parse_position, heads)))
+            return LogHeads(log_id, tuple(map(parse_position, heads)))
         case _:
             raise BadSettlementMessage("a log's heads must be [log_id(16), [[seq, id(32)], ...]]")
 
 
-def _parse_position(item: object) -> Position:
+def parse_position(item: object) -> Position:
     match item:
         case [seq, bytes(entry_id)] if len(entry_id) == ID_BYTES:
-            return Position(_parse_int(seq, limits.ENTRY_SEQ_MAX), entry_id)
+            return Position(parse_int(seq, limits.ENTRY_SEQ_MAX), entry_id)
         case _:
             raise BadSettlementMessage("a head must be [seq, id(32)]")
 
@@ -246,7 +246,7 @@ def encode_statement_page(answer: StatementPage) -> bytes:
 def decode_statement_page(body: bytes) -> StatementPage:
     match decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX):
         case [bytes(epoch), next_since, bool(more), list(receipts)]:
-            return StatementPage(_parse_epoch(epoch), _parse_int(next_since, 2**53), more, _parse_statements(receipts))
+            return StatementPage(parse_epoch(epoch), parse_int(next_since, 2**53), more, _parse_statements(receipts))
         case _:
             raise BadSettlementMessage("a page must be [epoch, next, more, [statement, ...]]")
 
@@ -262,13 +262,13 @@ def _parse_byte_strings(items: Sequence[object], count_max: int, label: str) -> 
     return strings
 
 
-def _parse_epoch(value: bytes) -> bytes:
+def parse_epoch(value: bytes) -> bytes:
     if len(value) != STORE_EPOCH_BYTES:
         raise BadSettlementMessage(f"a store epoch must have {STORE_EPOCH_BYTES} bytes")
     return value
 
 
-def _parse_int(value: object, maximum: int) -> int:
+def parse_int(value: object, maximum: int) -> int:
     if type(value) is not int or not 0 <= value <= maximum:
         raise BadSettlementMessage(f"expected an integer from 0 to {maximum}")
     return value

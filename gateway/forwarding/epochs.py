@@ -74,13 +74,17 @@ class EpochTracker:
         self._compared_version = self._loss_reported_at = None
         self._retry_at = -math.inf
 
+    def on_listed(self, log_id: bytes, head_seq: int) -> None:
+        """Record how much of a log the ledger stores."""
+        self._heads[log_id] = max(head_seq, self._heads.get(log_id, -1))
+
     def on_received(self, verified: VerifiedAcknowledgement) -> None:
         """Record an acknowledgement that came directly from the service."""
         ack = verified.receipt
         if ack.store_epoch == self._epoch:
             if self._service is None or self._service.der != verified.signer.der:
                 self._service, self._compared_version = verified.signer, None
-            self._heads[ack.log_id] = max(ack.head_seq, self._heads.get(ack.log_id, -1))
+            self.on_listed(ack.log_id, ack.head_seq)
 
     def on_published(self, ack: Acknowledgement) -> None:
         """Record an acknowledgement that entered the mesh."""

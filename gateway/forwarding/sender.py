@@ -24,12 +24,15 @@ from mesh.core.kinds import Lane
 from mesh.core.online_check import verify_check_response
 from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
+from mesh.replication.frontier import LogState
 
 
 class LocalLogs(Protocol):
     """The sender's access to the device's logs."""
 
     def heads(self) -> list[LocalHead]: ...
+
+    def heads_of(self, logs: Iterable[LogState]) -> list[LocalHead]: ...
 
     def lane(self, log_id: bytes) -> Lane | None:
         """Return the log's lane, or None if the log is not stored locally."""
@@ -187,8 +190,12 @@ class Sender:
 
     def remaining(self) -> int:
         """Count the local entries not known to be upstream, excluding refused logs and telemetry."""
-        refused, missing = self._forwarder.refused(), self._forwarder.missing(self.local.heads(), self.now())
+        refused, missing = self._forwarder.refused(), self._forwarder.missing(self._heads_to_send(), self.now())
         return self._count_backlog(gap for gap in missing if gap.target.log_id not in refused)
+
+    def _heads_to_send(self) -> list[LocalHead]:
+        """Return at least the heads that may be missing upstream."""
+        return self.local.heads()
 
     def _count_backlog(self, missing: Iterable[MissingRange]) -> int:
         return sum(gap.entries for gap in missing if not self._is_telemetry(gap.target))
@@ -224,14 +231,15 @@ class Sender:
     async def _synchronise(self) -> None:
         if not self.reached:
             await self._compare_heads()
-        heads = await self._upload_backlog(self.local.heads)
         if self._resend_requested:
-            await self._resend_all(heads)
+            await self._resend_all(await self._upload_backlog(self.local.heads))
+        else:
+            await self._upload_backlog(self._heads_to_send)
         if self._signer_changed:
             # The ledger file moved to another service with its epoch. That service must acknowledge idle logs too.
             self._rewind()
             self._signer_changed = False
-        await self._fetch_check_responses()
+        await self._fetch_urgent()
         await self._fetch_acks()
         if self.epochs is not None:
             await self.epochs.reconcile(drained=True)
@@ -239,7 +247,9 @@ class Sender:
             await self.after_round()
 
     async def _compare_heads(self) -> None:
-        response = await self.upstream.heads()
+        self._on_heads(await self.upstream.heads())
+
+    def _on_heads(self, response: HeadsResponse) -> None:
         is_new_epoch = self._forwarder.epoch != response.epoch
         if self._forwarder.compared(response) or is_new_epoch:
             # A ledger that was rolled back numbers its changes from an earlier point, whatever its epoch.
@@ -266,7 +276,7 @@ class Sender:
             if not self._forwarder.missing(heads, self.now()):
                 break
             # Guests are waiting for online checks, and the rest of the backlog may take an hour.
-            await self._fetch_check_responses()
+            await self._fetch_urgent()
             if self.epochs is not None:
                 await self.epochs.reconcile(drained=False)
         return heads
@@ -312,20 +322,28 @@ class Sender:
         self._resend_requested = False
         self.notify(ResendFinished(self.counters.sent - sent, self.counters.stored - stored))
 
+    async def _fetch_urgent(self) -> None:
+        """Fetch what must not wait for a backlog."""
+        await self._fetch_check_responses()
+
     async def _fetch_check_responses(self) -> None:
-        """Publish the online check responses that are not in the mesh yet."""
-        more, published = True, 0
+        more = True
         while more:
             page = await self.upstream.checks(self._checks_since)
             if page.epoch != self._forwarder.epoch:
                 await self._compare_heads()
                 return
-            for data in page.receipts:
-                if not self.local.has_check_response(data):
-                    verify_check_response(data, self.root)
-                    await self.local.publish_check_response(data)
-                    published += 1
+            await self._publish_check_responses(page.receipts)
             self._checks_since, more = page.next_since, page.more
+
+    async def _publish_check_responses(self, responses: Iterable[bytes]) -> None:
+        """Publish the online check responses that are not in the mesh yet."""
+        published = 0
+        for data in responses:
+            if not self.local.has_check_response(data):
+                verify_check_response(data, self.root)
+                await self.local.publish_check_response(data)
+                published += 1
         if published:
             self.notify(CheckResponsesPublished(published))
 

@@ -1,8 +1,8 @@
-"""Builds the `Sender` that connects an open device to one settlement service."""
+"""Builds the `Replicator` that connects an open device to one settlement service."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from random import Random
@@ -11,9 +11,11 @@ import trio
 
 from gateway.forward import LocalHead
 from gateway.forwarding.batch_publisher import BatchPublisher
+from gateway.forwarding.downloader import Downloader
 from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.fiscal_marks import FiscalAckRelay
-from gateway.forwarding.sender import Sender, SenderNotice, ServiceConnected
+from gateway.forwarding.replicator import Replicator
+from gateway.forwarding.sender import SenderNotice, ServiceConnected
 from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.acknowledgement import decode_acknowledgement
@@ -25,6 +27,8 @@ from mesh.entries.clocks import LEDGER
 from mesh.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.errors import PeerError, StorageError
 from mesh.ports import BatchSource, Chunk
+from mesh.replication.events import BatchImported
+from mesh.replication.frontier import LogState
 from mesh.shell.devices.device import Device
 from mesh.shell.system.alerts import Alert
 
@@ -39,8 +43,12 @@ class DeviceLogs:
         """By log and branch. Few logs change between two rounds, and creating thousands of objects delays taps."""
 
     def heads(self) -> list[LocalHead]:
+        return self.heads_of(self._device.node.frontier.logs.values())
+
+    def heads_of(self, logs: Iterable[LogState]) -> list[LocalHead]:
         heads = []
-        for log_id, log in self._device.node.frontier.logs.items():
+        for log in logs:
+            log_id = log.log_id
             for branch in log.branches.values():
                 if branch.attached:
                     known = self._heads.get((log_id, branch.number))
@@ -76,6 +84,14 @@ class DeviceLogs:
             )
         return OfferedBatch(target.log_id, chunk.count, chunk.blob)
 
+    async def store(self, imported: BatchImported) -> None:
+        """Hand a downloaded batch to the node, without delaying a tap or outrunning the disk."""
+        await trio.lowlevel.checkpoint()
+        await self._device.replica.wait_for_room()
+        await self._device.precedence.yield_to_tap()
+        self._device.post(imported)
+        await self._device.wait_for_comparisons()
+
     async def publish(self, ack: bytes) -> None:
         view = self._device.views.receipts
         with self._device.views.changing:
@@ -100,12 +116,14 @@ async def open_sender(
     upstream: SettlementAddress,
     notify: Callable[[SenderNotice], None],
     on_rules_version: Callable[[int], Awaitable[None]],
-) -> AsyncIterator[Sender]:
-    """Forward the device's logs for the duration of the block.
+    *,
+    metered: bool = False,
+) -> AsyncIterator[Replicator]:
+    """Exchange logs with the service for the duration of the block.
 
     `on_rules_version` receives the newest accounting rules version that both the service and this program support.
     """
-    client = _create_client(device, upstream)
+    client = create_client(device, upstream)
     connected, connections = trio.open_memory_channel[None](1)
 
     def on_notice(notice: SenderNotice) -> None:
@@ -119,7 +137,7 @@ async def open_sender(
     relay = FiscalAckRelay(device, client, notify)
     logs, upgrades = DeviceLogs(device), UpgradeTracker(device.node.frontier.logs, device.trust.revocations)
     batches = BatchPublisher(device.views, device.root, client, logs, upgrades.outdated, trio.current_time)
-    sender = Sender(
+    sender = Replicator(
         logs,
         client,
         device.root,
@@ -131,12 +149,16 @@ async def open_sender(
         batches=batches,
         is_acknowledgement_log=logs.is_acknowledgement_log,
         has_postings=device.views.closes.has_postings,
+        downloader=Downloader(device.node, device.root, client, logs.store, trio.current_time, metered=metered),
     )
 
     def alerts() -> Iterator[Alert]:
         if text := epochs.warning():
             yield Alert("settlement", text)
         yield from (Alert("acknowledgements", *warning) for warning in batches.warnings())
+        if errors := sender.downloader.errors():
+            text = f"entries from the ledger at {upstream} were invalid, and were not stored ({errors[0]})"
+            yield Alert("download", text, "Check the ledger with 'tapmesh settlement audit'")
 
     device.uplinks.append(sender)
     device.alerts.add_source(alerts)
@@ -152,7 +174,7 @@ async def open_sender(
         await client.close()
 
 
-def _create_client(device: Device, upstream: SettlementAddress) -> SettlementClient:
+def create_client(device: Device, upstream: SettlementAddress) -> SettlementClient:
     return SettlementClient(
         device.identity,
         upstream,
@@ -172,7 +194,7 @@ async def _query_rules_version(
         if device.views.rules.known(device.certificate.serial) >= RULES_LATEST:
             return
         # Use a separate connection, because the sender's allows one request at a time.
-        client = _create_client(device, upstream)
+        client = create_client(device, upstream)
         try:
             rules = (await client.report("/v1/status")).get("rules")
         except PeerError:

@@ -8,14 +8,15 @@ from __future__ import annotations
 import json
 import ssl
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
 import trio
 
-from gateway import settlement_api
+from gateway import download_api, settlement_api
 from gateway.upstreams.http_errors import RequestFailed
 from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from mesh.core.certificate import DeviceCertificate, parse_device_certificate
@@ -67,6 +68,14 @@ def parse_upstream(url: str) -> SettlementAddress:
     return SettlementAddress(parts.hostname, port)
 
 
+def _error_field(response: Response, key: str) -> str:
+    try:
+        error = json.loads(response.body)
+    except (ValueError, RecursionError):
+        return ""
+    return str(error.get(key, "")) if isinstance(error, dict) else ""
+
+
 class SettlementClient:
     """A client for one request at a time. After a connection error, the next request reconnects.
 
@@ -84,9 +93,13 @@ class SettlementClient:
         *,
         is_revoked: Callable[[int], bool] = lambda serial: False,
         on_clock: Callable[[int], None] = lambda unix_ms: None,
+        on_revocation: Callable[[bytes], Awaitable[object]] | None = None,
     ) -> None:
-        """`is_revoked` is called with the server's serial before each request, and `on_clock` with its time after."""
-        self._on_clock = on_clock
+        """`is_revoked` is called with the server's serial before each request, and `on_clock` with its time after.
+
+        `on_revocation` gets the unverified revocation that comes with a refusal, and may raise `PeerError`.
+        """
+        self._on_clock, self._on_revocation = on_clock, on_revocation
         self._identity = identity
         self._is_revoked = is_revoked
         self._context = client_context(identity)
@@ -127,6 +140,23 @@ class SettlementClient:
         response = await self._request("POST", "/v1/runs", settlement_api.encode_upload(runs))
         busy_s = parse_server_timing(response.headers.get("server-timing", ""))
         return replace(settlement_api.decode_upload_response(response.body, len(runs)), busy_s=busy_s)
+
+    async def changes(self, instance: bytes, since: int) -> download_api.ChangePage | None:
+        """List the logs that changed after `since`, or return None if the service is too old to serve entries."""
+        response = await self._exchange("GET", f"/v1/changes?instance={instance.hex()}&since={since}", b"")
+        if response.status == HTTPStatus.NOT_FOUND:
+            return None
+        return download_api.decode_changes(self._raise_for_status(response).body)
+
+    async def entries(self, request: download_api.DownloadRequest) -> list[settlement_api.OfferedBatch]:
+        """Download an unverified batch for each of the request's first ranges."""
+        response = await self._request("POST", "/v1/entries", download_api.encode_download_request(request))
+        return settlement_api.decode_upload(response.body)
+
+    async def log_receipts(self, log_ids: Sequence[bytes]) -> settlement_api.StatementPage:
+        """Fetch the acknowledgements of the first `next_since` of these logs."""
+        response = await self._request("POST", "/v1/log-receipts", settlement_api.encode_batch_request(log_ids))
+        return settlement_api.decode_statement_page(response.body)
 
     async def receipts(self, since: int) -> settlement_api.StatementPage:
         """Fetch acknowledgements of the logs that changed after `since`."""
@@ -196,16 +226,15 @@ class SettlementClient:
             self._paused_until = trio.current_time() + pause_s
         if (server_s := parse_http_date(response.headers.get("date", ""))) is not None:
             self._on_clock(int(1000 * server_s))
+        if response.status == HTTPStatus.FORBIDDEN and self._on_revocation is not None:
+            with suppress(ValueError, PeerError):  # Other refusals, and older services, have no valid revocation.
+                await self._on_revocation(bytes.fromhex(_error_field(response, "revocation")))
         return response
 
     def _raise_for_status(self, response: Response) -> Response:
         if response.status == HTTPStatus.OK:
             return response
-        try:
-            body_json = json.loads(response.body)
-            message = str(body_json["error"]) if isinstance(body_json, dict) and "error" in body_json else ""
-        except ValueError:
-            message = ""
+        message = _error_field(response, "error")
         raise UpstreamRefused(
             f"{self.address} rejected the request with status {response.status}: {message or 'no reason given'}"
         )

@@ -43,6 +43,12 @@ def split_chunk(chunk: Chunk, bytes_max: int, log_key: bytes) -> list[Chunk]:
     ]
 
 
+def signed_prefix(entries: list[bytes], bytes_max: int, log_key: bytes) -> list[bytes]:
+    """Return the longest prefix that ends in a valid signature, and is a single entry or fits in `bytes_max`."""
+    fitting = max(1, bisect_right(list(accumulate(len(entry) + _ENTRY_HEAD_BYTES for entry in entries)), bytes_max))
+    return entries[: _signed_length(entries[:fitting], log_key)]
+
+
 def _end_at_valid_signature(
     store: BatchSource, log_id: bytes, following: Sequence[Segment], chunk: Chunk, log_key: bytes
 ) -> Chunk | None:

@@ -16,6 +16,7 @@ import hashlib
 from bisect import insort
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis
@@ -190,6 +191,15 @@ class Frontier:
         self._entry_counts: dict[bytes, int] = {}
         self._uncounted: set[bytes] = set()
         """Logs that have changed since their entries were counted."""
+        self.version = 0
+        """Rises with every change to a log."""
+        self._versions: dict[bytes, int] = {}
+        """The version of each log's latest change, oldest first."""
+
+    def changed_since(self, version: int) -> list[LogState]:
+        """Return the logs that have changed after `version`, at a cost that does not depend on the others."""
+        changed = takewhile(lambda log_id: self._versions[log_id] > version, reversed(self._versions))
+        return [self.logs[log_id] for log_id in changed if log_id in self.logs]
 
     def count_entries(self) -> int:
         """Count the entries of all logs, including forks and detached segments."""
@@ -269,6 +279,8 @@ class Frontier:
         self._bucket_digests[log_id[0] % BUCKETS_COUNT] = None
         self._digest = self._main_digest = self._quarantine_digest = None
         self._uncounted.add(log_id)
+        self._versions.pop(log_id, None)
+        self._versions[log_id] = self.version = self.version + 1
 
     def holds(self, log_id: bytes, position: Position, allow_detached: bool) -> bool:
         """Return True if the cached ids show that `position` is stored, with all ancestors unless `allow_detached`."""

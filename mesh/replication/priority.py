@@ -13,10 +13,11 @@ carry a few entries that have just been written, overtake the backlogs of classe
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import Final
 
+from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.replication.frontier import Frontier, LogState
@@ -42,9 +43,14 @@ _BY_LANE: Final = {Lane.CONTROL: Priority.CONTROL, Lane.MONEY: Priority.MONEY, L
 def priority_of(frontier: Frontier, log: LogState) -> Priority:
     if log.log_id in frontier.quarantined:
         return Priority.QUARANTINE
-    if is_acknowledgement_log(log.genesis) or log.acknowledgements >= ACKNOWLEDGEMENT_LOG_ENTRIES:
+    if log.acknowledgements >= ACKNOWLEDGEMENT_LOG_ENTRIES:
         return Priority.BACKGROUND
-    return _BY_LANE[log.genesis.lane]
+    return initial_priority(log.genesis)
+
+
+def initial_priority(genesis: Genesis) -> Priority:
+    """Return a log's priority as far as its genesis shows it."""
+    return Priority.BACKGROUND if is_acknowledgement_log(genesis) else _BY_LANE[genesis.lane]
 
 
 def transfer_rank(priority: int, *, is_live: bool) -> tuple[int, int]:
@@ -54,24 +60,32 @@ def transfer_rank(priority: int, *, is_live: bool) -> tuple[int, int]:
 
 
 def in_transfer_order(frontier: Frontier, log_ids: Iterable[bytes]) -> list[LogState]:
-    """Sort stored logs by priority and, within a priority, by their estimated last write, newest first.
+    """Apply :func:`sort_for_transfer` to stored logs."""
+    logs = (frontier.logs[log_id] for log_id in log_ids)
+    order = sort_for_transfer({log.log_id: (log.genesis, priority_of(frontier, log)) for log in logs})
+    return [frontier.logs[log_id] for log_id in order]
+
+
+def sort_for_transfer(logs: Mapping[bytes, tuple[Genesis, Priority]]) -> list[bytes]:
+    """Sort log ids by priority and, within a priority, by their estimated last write, newest first.
 
     A log was last written when its author opened the next one of its class. An author's newest log may still grow, so
     it comes first, however old it is and whatever the author's clock says.
     """
-    newest_first = sorted((frontier.logs[log_id] for log_id in log_ids), key=_age)
+    newest_first = sorted(logs, key=lambda log_id: _age(logs[log_id][0]))
     successor_ms: dict[tuple[int, Priority], float] = {}
     keys = {}
-    for log in newest_first:
-        author, priority = log.genesis.certificate, priority_of(frontier, log)
+    for log_id in newest_first:
+        genesis, priority = logs[log_id]
+        author = genesis.certificate
         closed_ms = successor_ms.get((author.serial, priority), math.inf)
-        successor_ms[author.serial, priority] = log.genesis.time_ms
+        successor_ms[author.serial, priority] = genesis.time_ms
         # The office publishes revocations, and gateways publish acknowledgements.
         role_rank = 0 if Role.MANAGER in author.roles else 1 if Role.GATEWAY in author.roles else 2
-        keys[log.log_id] = priority, role_rank, -closed_ms, -log.genesis.time_ms
-    return sorted(newest_first, key=lambda log: keys[log.log_id])
+        keys[log_id] = priority, role_rank, -closed_ms, -genesis.time_ms
+    return sorted(newest_first, key=keys.__getitem__)
 
 
-def _age(log: LogState) -> tuple[int, int]:
+def _age(genesis: Genesis) -> tuple[int, int]:
     """Order one author's logs, newest first. A genesis lists the earlier logs, which a reset clock cannot disturb."""
-    return -len(log.genesis.known_heads), -log.genesis.time_ms
+    return -len(genesis.known_heads), -genesis.time_ms

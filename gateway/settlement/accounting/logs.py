@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Final
 
 from gateway.settlement.accounting.ledger import LogContext
@@ -112,10 +113,12 @@ class LedgerLogs:
             if row.contested_from is not None:
                 self.trust.contest(row.log_id, row.contested_from)
             self.changes = max(self.changes, row.changed)
-        by_number = {log.number: log for log in self.by_id.values()}
+        self._by_change = {log.number: log for log in sorted(self.by_id.values(), key=lambda log: log.changed)}
+        """The logs by number, in the order of their latest changes."""
         for head in rows.held(HeadRow):
             position = Position(head.seq, head.id)
-            by_number[head.log].heads.append(BranchHead(head.branch, position, head.sum_minor, head.verified_up_to))
+            branch = BranchHead(head.branch, position, head.sum_minor, head.verified_up_to)
+            self._by_change[head.log].heads.append(branch)
         for (body,) in rows.held(RevocationRow):
             self.revoke(parse_revocation(body, root))
         for log, entry in self.manager_entries(MANAGER_KINDS):
@@ -201,7 +204,12 @@ class LedgerLogs:
     def mark_changed(self, log: LedgerLog) -> None:
         """Assign the next change number, so that gateways fetch the log's acknowledgements again."""
         self.changes = log.changed = self.changes + 1
+        self._by_change[log.number] = self._by_change.pop(log.number, log)
         self._write(log)
+
+    def changed_since(self, since: int) -> list[LedgerLog]:
+        """Return the logs with a later change number, oldest change first, without visiting the others."""
+        return list(takewhile(lambda log: log.changed > since, reversed(self._by_change.values())))[::-1]
 
     def distrust(self, log: LedgerLog, from_seq: int) -> bool:
         """Distrust a log from `from_seq` on. Return False if it already was untrusted there."""

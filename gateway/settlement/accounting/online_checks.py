@@ -191,7 +191,7 @@ class OnlineCheckTable:
             self._decide(row, decision)
 
     def _decide(self, row: CheckRow, decision: CheckDecision) -> CheckRow:
-        entries, changed = self._logs.count_entries(), self._last_change() + 1
+        entries, changed = self._logs.count_entries(), self.last_change() + 1
         row = CheckRow(
             row.card, row.record_hash, row.log, int(decision.verdict), decision.allowed_minor, entries, changed
         )
@@ -200,7 +200,7 @@ class OnlineCheckTable:
 
     def decided_since(self, since: int, limit: int) -> DecidedChecks:
         """Return the decisions made or changed after `since`, oldest first."""
-        if since > self._last_change():
+        if since > self.last_change():
             since = 0  # The cursor is from before a rollback that kept the epoch.
         newer = list(takewhile(lambda row: row.changed > since, reversed(self._decided.values())))[::-1]
         page = newer[:limit]
@@ -209,7 +209,7 @@ class OnlineCheckTable:
     def _device(self, log: int) -> int | None:
         return self._logs.trust.author(self._logs.contexts[log].log_id)
 
-    def _last_change(self) -> int:
+    def last_change(self) -> int:
         return next((row.changed for row in reversed(self._decided.values())), 0)
 
     def _write(self, row: CheckRow) -> None:

@@ -26,6 +26,7 @@ from gateway.settlement.accounting.rebuild import (
     replay_entries,
 )
 from gateway.settlement.accounting.reissues import ReissueTracker
+from gateway.settlement.accounting.replica import LedgerReplica
 from gateway.settlement.accounting.rows import LedgerRows, OrderRow, RefusedForkRow
 from gateway.settlement.accounting.sales_journal import RegisterShift, SalesJournalReader
 from gateway.settlement.accounting.stock import LedgerStock, ProductStock, ShopOrderRequest, read_movements
@@ -76,6 +77,7 @@ class VenueLedger:
         """A random 16-byte id that changes when the ledger is restored."""
         self._logs = LedgerLogs(rows, root)
         self._checks = OnlineCheckTable(rows, self._logs)
+        self.replica = LedgerReplica(rows, self._logs, self._checks)
         self._ingest = LedgerIngest(rows, root, self._logs, self._checks, posts_payouts=self.posts_bank_payouts)
         self.payouts = self._ingest.payouts
         """The bank payouts and donations, in memory."""
@@ -203,13 +205,21 @@ class VenueLedger:
     def changes(self, since: int, heads_max: int) -> results.HeadChanges:
         """Return the heads of logs changed after the cursor `since` (0 for all), oldest change first."""
         states: list[results.HeadState] = []
-        changed = (log for log in self._logs.by_id.values() if log.changed > since)
-        for log in sorted(changed, key=lambda log: log.changed):
+        for log in self._logs.changed_since(since):
             if len(states) >= heads_max:
                 return results.HeadChanges(tuple(states), since, more=True)
             states += self._head_states(log)
             since = log.changed
         return results.HeadChanges(tuple(states), since, more=False)
+
+    def first_head_states(self, log_ids: Sequence[bytes], heads_max: int) -> results.HeadChanges:
+        """Like :meth:`changes`, for these logs. The cursor is the number of logs that the result covers."""
+        states: list[results.HeadState] = []
+        for index, log_id in enumerate(log_ids):
+            if len(states) >= heads_max:
+                return results.HeadChanges(tuple(states), index, more=True)
+            states += self.head_states([log_id])
+        return results.HeadChanges(tuple(states), len(log_ids), more=False)
 
     def _head_states(self, log: LedgerLog) -> list[results.HeadState]:
         quarantined = list(dict.fromkeys((row.seq, row.id) for row in self._rows.set_aside(log.number)))

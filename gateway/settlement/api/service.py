@@ -5,6 +5,9 @@
 | ``POST /v1/runs`` | CBOR, after the commit: a result per batch, and signed acknowledgements |
 | ``POST /v1/succession`` | the signed statement of which epochs are superseded |
 | ``POST /v1/acknowledgements`` | one signed acknowledgement batch for the listed logs |
+| ``POST /v1/log-receipts`` | CBOR: acknowledgements of the listed logs |
+| ``POST /v1/entries`` | CBOR: a batch for each requested range of a log |
+| ``GET /v1/changes?instance=I&since=N`` | CBOR: the heads of changed logs, in transfer order |
 | ``GET /v1/heads`` | CBOR: the heads of all logs |
 | ``GET /v1/manager-heads`` | CBOR: the heads of the managers' control logs |
 | ``GET /v1/receipts?since=N`` | CBOR: acknowledgements of changed logs |
@@ -13,12 +16,14 @@
 | ``GET /v1/ledger`` | JSON: totals, double spends, untrusted logs and quarantined entries |
 | ``GET /v1/status`` | JSON: the service's name, epoch and counts |
 
-Any unrevoked device of the venue may GET. Only gateways and readers may POST. Errors are JSON ``{"error": message}``.
+Any unrevoked device of the venue may GET. Only gateways, readers and managers may POST.
+Errors are JSON ``{"error": message}``.
 """
 
 from __future__ import annotations
 
 import json
+import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -28,9 +33,10 @@ from typing import Final, TypeVar
 
 import trio
 
+from gateway import download_api
 from gateway import settlement_api as api
 from gateway.settlement.accounting.authorisation import CheckRow
-from gateway.settlement.accounting.results import HeadState, UnverifiedEntries
+from gateway.settlement.accounting.results import HeadChanges, HeadState, UnverifiedEntries
 from gateway.settlement.accounting.rows import OrderRow
 from gateway.settlement.accounting.stock import ShopOrderRequest
 from gateway.settlement.accounting.venue_ledger import VenueLedger
@@ -53,8 +59,12 @@ from mesh.ports import StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 
 FORWARDING_ROLES: Final = frozenset({Role.GATEWAY, Role.READER})
+_POSTING_ROLES: Final = FORWARDING_ROLES | {Role.MANAGER}
 _GET_PATHS: Final = frozenset(
-    {"/v1/heads", "/v1/manager-heads", "/v1/receipts", "/v1/checks", "/v1/marks", "/v1/ledger", "/v1/status"}
+    f"/v1/{name}" for name in ("changes", "heads", "manager-heads", "receipts", "checks", "marks", "ledger", "status")
+)
+_POST_PATHS: Final = frozenset(
+    {"/v1/runs", "/v1/succession", "/v1/acknowledgements", "/v1/log-receipts", "/v1/entries"}
 )
 
 BAD_SINCE: Final = "since must be 0 or the cursor from an earlier response"
@@ -101,6 +111,7 @@ class SettlementService:
         self._certificate = certificate
         self._signer = signer
         self._epochs = SuccessionHandler(ledger, certificate)
+        self._instance = secrets.token_bytes(download_api.INSTANCE_BYTES)
         self._limiter = trio.CapacityLimiter(1)
         self._acks_limiter = trio.CapacityLimiter(1)
         self._new_entries = trio.Event()
@@ -113,10 +124,14 @@ class SettlementService:
     async def handle(self, request: Request, peer: DeviceCertificate) -> Response:
         """Respond to a request from an authenticated device of this venue."""
         if peer.serial in self.revoked:
-            return error_response(HTTPStatus.FORBIDDEN, revoked_message(peer))
+            revocation = await self.read(lambda ledger: ledger.replica.revocation_of(peer.serial))
+            refusal = _json_response({"error": revoked_message(peer), "revocation": revocation.hex()})
+            return replace(refusal, status=HTTPStatus.FORBIDDEN)
         match request.method, request.path:
-            case "POST", "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
+            case "POST", path if path in _POST_PATHS:
                 return await self._post(request, peer)
+            case "GET", "/v1/changes":
+                return await self._get_changes(request, peer)
             case "GET", "/v1/heads" | "/v1/manager-heads":
                 return await self._get_heads(request)
             case "GET", "/v1/receipts":
@@ -127,10 +142,8 @@ class SettlementService:
                 return await self._get_fiscal_acks(request, self._fiscal_acks)
             case "GET", "/v1/ledger" | "/v1/status":
                 return await self._report(request.path)
-            case _, "/v1/runs" | "/v1/succession" | "/v1/acknowledgements":
-                return method_not_allowed(request, "POST")
-            case _, path if path in _GET_PATHS:
-                return method_not_allowed(request, "GET, HEAD")
+            case _, path if path in _GET_PATHS | _POST_PATHS:
+                return method_not_allowed(request, "POST" if path in _POST_PATHS else "GET, HEAD")
             case _:
                 return error_response(HTTPStatus.NOT_FOUND, f"unknown path {request.path}")
 
@@ -162,16 +175,23 @@ class SettlementService:
         await self._in_thread(lambda: self._ledger.mark_all_verified(checked))
 
     async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
-        if not peer.roles & FORWARDING_ROLES:
+        if not peer.roles & _POSTING_ROLES:
             return error_response(
                 HTTPStatus.FORBIDDEN,
-                f"{peer.name!r} may not post entries here: its role is neither gateway nor reader. Nothing was "
-                f"stored; a gateway must forward its entries",
+                f"{peer.name!r} may not post entries here: it is neither gateway nor reader nor manager. Nothing "
+                f"was stored; a gateway must forward its entries",
             )
         if request.path == "/v1/succession":
             return await self._post_succession(request)
         if request.path == "/v1/acknowledgements":
             return await self._post_batch_request(request)
+        if request.path == "/v1/log-receipts":
+            log_ids = api.decode_batch_request(request.body)
+            return await self._ack_page(lambda ledger: ledger.first_head_states(log_ids, ACKS_PER_RESPONSE_MAX))
+        if request.path == "/v1/entries":
+            wanted = download_api.decode_download_request(request.body)
+            batches = await self.read(lambda ledger: ledger.replica.read(wanted))
+            return Response(HTTPStatus.OK, CBOR, api.encode_upload(batches))
         return await self._post_upload(request, peer)
 
     async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
@@ -228,11 +248,22 @@ class SettlementService:
         heads = await self._in_thread(self._ledger.heads if request.path == "/v1/heads" else self._ledger.manager_heads)
         return Response(HTTPStatus.OK, CBOR, api.encode_heads(api.HeadsResponse(self._ledger.epoch, tuple(heads))))
 
+    async def _get_changes(self, request: Request, peer: DeviceCertificate) -> Response:
+        since = _parse_since(request)
+        if since is None:
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+        cursor = since if request.query.get("instance") == self._instance.hex() else 0
+        page = await self.read(lambda ledger: ledger.replica.changes(self._instance, cursor, peer.serial))
+        return Response(HTTPStatus.OK, CBOR, download_api.encode_changes(page))
+
     async def _get_acks(self, request: Request) -> Response:
         since = _parse_since(request)
         if since is None:
             return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
-        changes = await self._in_thread(lambda: self._ledger.changes(since, ACKS_PER_RESPONSE_MAX))
+        return await self._ack_page(lambda ledger: ledger.changes(since, ACKS_PER_RESPONSE_MAX))
+
+    async def _ack_page(self, query: Callable[[VenueLedger], HeadChanges]) -> Response:
+        changes = await self.read(query)
         acks = self._sign(changes.heads)
         response = api.StatementPage(self._ledger.epoch, changes.next_since, changes.more, acks)
         return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))

@@ -17,10 +17,13 @@ from pathlib import Path
 from typing import Final
 
 from gateway import settlement_api
+from gateway.download_api import INSTANCE_BYTES, ChangePage, DownloadRequest
 from gateway.forward import LocalHead
 from gateway.forwarding.batch_publisher import BatchPublisher
+from gateway.forwarding.downloader import Downloader
 from gateway.forwarding.epochs import EpochTracker
-from gateway.forwarding.sender import Sender, SenderNotice
+from gateway.forwarding.replicator import Replicator
+from gateway.forwarding.sender import SenderNotice
 from gateway.forwarding.sender import ServiceUnreachable as UnreachableNotice
 from gateway.settlement.accounting.results import HeadState
 from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
@@ -41,6 +44,8 @@ from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.replication.events import BatchImported
+from mesh.replication.frontier import LogState
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.uplink_forger import UplinkForger
@@ -201,6 +206,18 @@ class SimSettlementService:
         changes = ledger.changes(since, ACKS_PER_RESPONSE_MAX)
         return settlement_api.StatementPage(ledger.epoch, changes.next_since, changes.more, self._sign(changes.heads))
 
+    def log_receipts(self, log_ids: Sequence[bytes]) -> settlement_api.StatementPage:
+        ledger = self._ledger()
+        states = ledger.first_head_states(log_ids, ACKS_PER_RESPONSE_MAX)
+        return settlement_api.StatementPage(ledger.epoch, states.next_since, states.more, self._sign(states.heads))
+
+    def changes(self, instance: bytes, since: int, serial: int) -> ChangePage:
+        current = self.starts.to_bytes(INSTANCE_BYTES, "big")
+        return self._ledger().replica.changes(current, since if instance == current else 0, serial)
+
+    def entries(self, request: DownloadRequest) -> list[settlement_api.OfferedBatch]:
+        return self._ledger().replica.read(request)
+
     def acknowledgement_batch(self, log_ids: Sequence[bytes]) -> bytes:
         batch = build_batch(self._ledger(), log_ids, self.enrolled.certificate.der)
         signed = sign_acknowledgement_batch(self.enrolled.sign, batch)
@@ -281,7 +298,12 @@ class SimGateway:
         """A predicate for the log ids that a dishonest gateway does not forward; None if it is honest."""
         uplink, publish = SimUplink(self, settlement), partial(self._append, Kind.SUCCESSION)
         epochs = EpochTracker(process.views, process.root, uplink.succession, publish, lambda: self._clock.now)
-        self.sender = Sender(self, uplink, process.root, rng, self._on_notice, lambda: self._clock.now, epochs=epochs)
+        self.serial = process.enrolled.certificate.serial
+        downloader = Downloader(process.node, process.root, uplink, self._store, lambda: self._clock.now)
+        self.sender = Replicator(
+            self, uplink, process.root, rng, self._on_notice, lambda: self._clock.now, downloader=downloader
+        )
+        self.sender.epochs = epochs
         outdated = UpgradeTracker(process.node.frontier.logs, process.views.trust.revocations).outdated
         self.sender.batches = BatchPublisher(process.views, process.root, uplink, self, outdated, self.sender.now)
         self.sender.is_acknowledgement_log = self._is_acknowledgement_log
@@ -295,7 +317,7 @@ class SimGateway:
         run_coroutine(self.sender.run_round(), lambda: self._process.alive, self._wait)
 
     def _wait(self, pause_s: float) -> None:
-        self._clock.after(max(pause_s, self._poll_s), self._round_if_alive)
+        self._clock.after(pause_s and max(pause_s, self._poll_s), self._round_if_alive)
 
     def _round_if_alive(self) -> None:
         if self._process.alive:
@@ -306,8 +328,11 @@ class SimGateway:
             self._connected_to = None
 
     def remaining(self) -> int:
-        """Return the number of local entries that are not known to be upstream."""
-        return self.sender.remaining()
+        """Count the entries to upload and to download, and the statements to relay."""
+        return self.sender.remaining() + self.sender.downloader.planner.remaining() + self.sender.statements.pending
+
+    async def _store(self, imported: BatchImported) -> None:
+        self._process.post(imported)
 
     async def cross_uplink(self) -> None:
         """Wait for one message to cross the uplink, or raise :class:`UplinkError`."""
@@ -321,14 +346,19 @@ class SimGateway:
         await Suspend(lambda resume: self._clock.after(duration_s, resume))
         if self._settlement.ledger is None or connected_to not in {None, self._settlement.starts}:
             raise UplinkError("the settlement service is down or has restarted")
+        if self.serial in self._settlement.ledger.revoked_serials():
+            raise UplinkError("this device is revoked")
         self._connected_to = self._settlement.starts
 
     # -- LocalLogs -------------------------------------------------------------------------------------------------
 
     def heads(self) -> list[LocalHead]:
+        return self.heads_of(self._process.node.frontier.logs.values())
+
+    def heads_of(self, logs: Iterable[LogState]) -> list[LocalHead]:
         return [
             LocalHead(log.log_id, branch.number, branch.head)
-            for log in self._process.node.frontier.logs.values()
+            for log in logs
             for branch in log.attached()
             if self.withholds is None or not self.withholds(log.log_id)
         ]
@@ -402,7 +432,25 @@ class SimUplink:
 
     async def receipts(self, since: int) -> settlement_api.StatementPage:
         await self._gateway.cross_uplink()
-        response = self._settlement.receipts(since)
+        return await self._deliver_acks(self._settlement.receipts(since))
+
+    async def log_receipts(self, log_ids: Sequence[bytes]) -> settlement_api.StatementPage:
+        await self._gateway.cross_uplink()
+        return await self._deliver_acks(self._settlement.log_receipts(log_ids))
+
+    async def changes(self, instance: bytes, since: int) -> ChangePage:
+        await self._gateway.cross_uplink()
+        response = self._settlement.changes(instance, since, self._gateway.serial)
+        await self._gateway.cross_uplink()
+        return response
+
+    async def entries(self, request: DownloadRequest) -> list[settlement_api.OfferedBatch]:
+        await self._gateway.cross_uplink()
+        response = self._settlement.entries(request)
+        await self._gateway.cross_uplink()
+        return response
+
+    async def _deliver_acks(self, response: settlement_api.StatementPage) -> settlement_api.StatementPage:
         await self._gateway.cross_uplink()
         acks = response.receipts
         money_acks = [data for data in acks if self._gateway.lane(decode_acknowledgement(data).log_id) is Lane.MONEY]
