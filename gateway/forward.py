@@ -272,7 +272,8 @@ class Forwarder:
                     self._cursors[key] = max(self._cursors.get(key, 0), batch.last_seq + 1)
                     self._refused.pop(batch.target.log_id, None)
                 case BatchStatus.NEED if batch.first_seq > 0:
-                    self._cursors[key] = min(result.need_from, batch.first_seq - 1)
+                    # The later batches of a fork ask only for what follows the other branch, so keep the lowest.
+                    self._cursors[key] = min(result.need_from, batch.first_seq - 1, self._cursor(batch.target))
                 case BatchStatus.NEED:
                     refused[batch.target.log_id] = "the service requests entries before the beginning of the log"
                 case BatchStatus.REFUSED:
