@@ -179,6 +179,7 @@ def create_client(device: Device, upstream: SettlementAddress) -> SettlementClie
         device.identity,
         upstream,
         is_revoked=lambda serial: serial in device.trust.revocations,
+        on_revocation=device.apply_revocation,
         on_clock=lambda unix_ms: device.neighbours.clocks.on_device(LEDGER, unix_ms, trio.current_time()),
     )
 

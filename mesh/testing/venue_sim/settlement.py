@@ -37,6 +37,7 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.online_check import CheckVerdict
+from mesh.core.revocation import parse_revocation
 from mesh.core.succession import sign_succession
 from mesh.device.chunks import read_chunk
 from mesh.device.upgrades import UpgradeTracker
@@ -44,7 +45,7 @@ from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
-from mesh.replication.events import BatchImported
+from mesh.replication.events import BatchImported, RevocationImported
 from mesh.replication.frontier import LogState
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from mesh.testing.venue_sim.process import SimProcess
@@ -347,6 +348,8 @@ class SimGateway:
         if self._settlement.ledger is None or connected_to not in {None, self._settlement.starts}:
             raise UplinkError("the settlement service is down or has restarted")
         if self.serial in self._settlement.ledger.revoked_serials():
+            body = self._settlement.ledger.replica.revocation_of(self.serial)
+            self._process.post(RevocationImported(parse_revocation(body, self._process.root)))
             raise UplinkError("this device is revoked")
         self._connected_to = self._settlement.starts
 
