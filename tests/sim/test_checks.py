@@ -317,6 +317,11 @@ def new_sale_was_never_acknowledged(world: World) -> None:
     world.truth.stalled.append(f"{seller(world).name} has no acknowledgement of its new sale")
 
 
+def path_was_not_used(world):
+    """tests/sim/test_reachability.py makes a device ignore its peers."""
+    world.truth.unreached.append(f"{seller(world).name} can reach office, but lacks entries that it has")
+
+
 BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (sends_before_its_disk_has_it, {Invariant.DURABLE_BEFORE_VISIBLE}),
     (loses_the_newest_entry_of_a_log, {Invariant.NOTHING_ACKNOWLEDGED_IS_LOST, Invariant.CONVERGENCE}),
@@ -352,6 +357,7 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (drawer_has_a_cent_too_much, {Invariant.REGISTERS_AGREE}),
     (card_was_charged_and_nobody_told, {Invariant.REGISTERS_AGREE}),
     (order_was_served_that_no_log_has, {Invariant.REGISTERS_AGREE}),
+    (path_was_not_used, {Invariant.REACHABILITY}),
     (new_sale_was_never_acknowledged, {Invariant.LIVENESS}),
     (night_was_reported_complete_too_early, {Invariant.NIGHT_COMPLETE}),
 ]

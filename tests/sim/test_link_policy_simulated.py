@@ -9,6 +9,7 @@ from mesh.replication.events import LinkSlow
 from mesh.replication.node import Node
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, NEWER_LINK, SETTLE_S
 from mesh.replication.overlay_polling import FIRST_POLL_AFTER_S
+from mesh.replication.overlay_zones import SILENT_AFTER_S
 from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.world import World
 
@@ -44,14 +45,14 @@ def test_gateway_polls_the_silent_bars_that_it_has_no_link_to():
         unlinked = set(SOUTH) - set(peers(gateway))
         assert len(unlinked) == BARS - LINKS_ACROSS_WANTED
         lines.clear()
-        world.clock.run_until(3 * FIRST_POLL_AFTER_S)
+        world.clock.run_until(SILENT_AFTER_S + 2 * FIRST_POLL_AFTER_S)
         assert all(any(GATEWAY in line and f"link to {bar}" in line for line in lines) for bar in unlinked)
         assert not unlinked & set(peers(gateway))
 
 
 def test_isolated_bars_fall_back_on_the_gateway_of_another_zone():
     with World(parse_scenario(VENUE), 1) as world:
-        world.network.blocked_pairs |= set(map(frozenset, combinations(SOUTH, 2)))
+        world.network.blocked_pairs |= set(map(frozenset, combinations(world.devices.keys() - {GATEWAY}, 2)))
         world.switch_on()
         world.clock.run_until(2 * SETTLE_S)
         assert [peers(world.devices[bar]) for bar in SOUTH] == [[GATEWAY]] * BARS
