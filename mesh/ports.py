@@ -195,6 +195,12 @@ class UpstreamHealth(Protocol):
     @property
     def trouble(self) -> str: ...
 
+    @property
+    def to_download(self) -> int | None: ...
+
+    @property
+    def omitted(self) -> int: ...
+
 
 class Uplink(Protocol):
     """A device's own connection to a settlement service."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
+from typing import Any
 
 from gateway.backends.credentials import read_credentials
 from gateway.forwarding.plan import LedgerSource, UpstreamPlan, plan_upstreams
@@ -35,12 +37,12 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
         addresses = parse_upstreams(configured)
         _check_credentials(addresses, device.directory)
         running = _running_upstreams(device)
-        plan = _plan(device, running or configured)
+        plan = _plan(device, [status["upstream"] for status in running] or configured)
         addresses = plan.addresses
         names = ", ".join(map(_describe_route, addresses))
     except LocalError as error:
         return [from_error(_NAME, error)]
-    ledger = _describe_ledger(plan)
+    ledger = [*_describe_ledger(plan), *_describe_downloads(device, running)]
     if not addresses:
         return ledger
     if any(isinstance(address, PostgresAddress) for address in addresses) and find_spec("psycopg") is None:
@@ -83,6 +85,18 @@ def _describe_ledger(plan: UpstreamPlan) -> list[Diagnosis]:
             return [Diagnosis(_NAME, Severity.REMARK, text, "run 'tapmesh venue edit --ledger URL' at the office")]
 
 
+def _describe_downloads(device: ExaminedDevice, running: list[dict[str, Any]]) -> Iterator[Diagnosis]:
+    settings = device.settings
+    is_metered = not isinstance(settings, LocalError) and settings.value("metered") and not settings.is_off("metered")
+    if is_metered or any(status.get("omitted") for status in running):
+        text = "the uplink is metered: a copy of a wristband that paid at another site can pay here until it is blocked"
+        yield Diagnosis(_NAME, Severity.REMARK, text, "set metered = false if the data plan allows it")
+    for status in running:
+        if status["upstream"].startswith("https:") and status["reached"] and status.get("to_download", 0) is None:
+            text = f"{status['upstream']} is too old to pass on revocations and other sites' sales"
+            yield Diagnosis(_NAME, Severity.REMARK, text, "upgrade the settlement service")
+
+
 def _check_credentials(addresses: list[AnyAddress], directory: Path) -> None:
     """Read the files that webhook addresses name, except those that only a service's environment can locate."""
     for address in addresses:
@@ -111,9 +125,9 @@ def _is_http_proxy_ignored(addresses: list[AnyAddress]) -> bool:
     )
 
 
-def _running_upstreams(device: ExaminedDevice) -> list[str]:
+def _running_upstreams(device: ExaminedDevice) -> list[dict[str, Any]]:
     """Return the upstreams of the running program, whose flags override the settings."""
     if device.running is not None:
         with suppress(NotRunning, NoStatusResponse), connect_status(device.directory, _STATUS_TIMEOUT_S) as program:
-            return [status["upstream"] for status in program.request().get("upstreams") or ()]
+            return list(program.request().get("upstreams") or ())
     return []

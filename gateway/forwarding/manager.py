@@ -23,6 +23,7 @@ from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.notices import BackendNotice, BackendUnavailable
 from gateway.backends.worker import DeliveryWorker
 from gateway.forward import LocalHead
+from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs, open_sender
 from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
@@ -52,18 +53,38 @@ class UpstreamStatus:
     """A settlement service's refused logs with their reasons, or the ids of a backend's dead letters."""
     trouble: str
     """The last error message; empty while the upstream is reachable."""
+    to_download: int | None = None
+    """The entries that are still to come from a settlement service. None if unknown, or if it serves none."""
+    omitted: int = 0
+    """The entries of other sites that the `metered` setting leaves out."""
 
     def __str__(self) -> str:
         refused = f", {len(self.refused)} rejected" if self.refused else ""
         return f"{self.upstream} {'connected' if self.reached else 'not connected'}, {self.remaining} pending{refused}"
 
 
+def describe_service(name: str, sender: Replicator) -> UpstreamStatus:
+    refused = tuple(f"{log_id.hex()}: {reason}" for log_id, reason in sender.refused().items())
+    downloader = sender.downloader
+    to_download = None if downloader.page is None else downloader.planner.remaining(background=False)
+    return UpstreamStatus(
+        name, sender.reached, sender.remaining(), refused, sender.last_error, to_download, downloader.count_omitted()
+    )
+
+
 class UpstreamManager:
     """The running upstreams of a device, created by :func:`open_upstreams`."""
 
     def __init__(
-        self, device: Device, backends: Sequence[BackendAddress], notify: Notify, nursery: trio.Nursery
+        self,
+        device: Device,
+        backends: Sequence[BackendAddress],
+        notify: Notify,
+        nursery: trio.Nursery,
+        *,
+        metered: bool = False,
     ) -> None:
+        self._metered = metered
         self._device = device
         self._nursery = nursery
         self._services: dict[SettlementAddress, trio.CancelScope] = {}
@@ -71,7 +92,7 @@ class UpstreamManager:
         self._backends = backends
         self._notify = notify
         self._ledger_error = _OPENING
-        self.senders: dict[SettlementAddress, Sender] = {}
+        self.senders: dict[SettlementAddress, Replicator] = {}
         self.endpoints: dict[BackendAddress, BackendEndpoint] = {}
         """Empty while the local ledger is closed."""
         self.ledger_sender: Sender | None = None
@@ -103,7 +124,8 @@ class UpstreamManager:
     ) -> None:
         notify, on_rules_version = partial(self._notify, service), partial(self._record_rules_version, service)
         with scope:
-            async with open_sender(self._device, service, notify, on_rules_version) as self.senders[service]:
+            async with open_sender(self._device, service, notify, on_rules_version, metered=self._metered) as sender:
+                self.senders[service] = sender
                 task_status.started()
                 await trio.sleep_forever()
 
@@ -141,12 +163,7 @@ class UpstreamManager:
 
     async def statuses(self, *, list_dead_letters: bool = True) -> list[UpstreamStatus]:
         """Return the status of every upstream, settlement services first."""
-        services = []
-        for service, sender in self.senders.items():
-            refused = tuple(f"{log_id.hex()}: {reason}" for log_id, reason in sender.refused().items())
-            services.append(
-                UpstreamStatus(str(service), sender.reached, sender.remaining(), refused, sender.last_error)
-            )
+        services = [describe_service(str(service), sender) for service, sender in self.senders.items()]
         return [*services, *[await self._backend_status(backend, list_dead_letters) for backend in self._backends]]
 
     async def _backend_status(self, backend: BackendAddress, list_dead_letters: bool) -> UpstreamStatus:
@@ -239,13 +256,13 @@ def _first_leaf(errors: BaseExceptionGroup[TapmeshError]) -> BaseException:
 
 @asynccontextmanager
 async def open_upstreams(
-    device: Device, addresses: Sequence[AnyAddress], notify: Notify
+    device: Device, addresses: Sequence[AnyAddress], notify: Notify, *, metered: bool = False
 ) -> AsyncIterator[UpstreamManager]:
     """Forward to `addresses` for the duration of the block, passing every notice to `notify`."""
     services = [address for address in addresses if isinstance(address, SettlementAddress)]
     backends = [address for address in addresses if not isinstance(address, SettlementAddress)]
     async with trio.open_nursery() as nursery:
-        upstreams = UpstreamManager(device, backends, notify, nursery)
+        upstreams = UpstreamManager(device, backends, notify, nursery, metered=metered)
         await upstreams.set_services(services)
         if backends:
             nursery.start_soon(upstreams.run_backends)

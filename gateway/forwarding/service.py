@@ -131,7 +131,10 @@ async def forward(
     addresses = plan.addresses
     reporter = UpstreamReporter(program, len(addresses), problems_only=problems_only)
     warn = partial(_warn, program, addresses)
-    async with open_upstreams(program.device, addresses, reporter.report) as upstreams, trio.open_nursery() as nursery:
+    async with (
+        open_upstreams(program.device, addresses, reporter.report, metered=program.options.metered) as upstreams,
+        trio.open_nursery() as nursery,
+    ):
         if plan.searches:
             await nursery.start(LedgerSearch(program, upstreams, warn).run)
         elif is_backend_only(addresses):

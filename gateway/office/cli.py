@@ -50,6 +50,7 @@ def office(
     interface: str | None,
     *,
     mdns: bool,
+    ledger: str | None,
     as_json: bool,
 ) -> None:
     """Run the office in a browser: sales, wristbands, cases, lists, devices, settings and closing.
@@ -73,7 +74,7 @@ def office(
         Endpoint(host, 0), peers, mdns, None if interface is None else (interface,), is_transient=True
     )
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
-    with exit_on_error(), closing(Office(_choose_directory(venue), network, joining)) as state:
+    with exit_on_error(), closing(Office(_choose_directory(venue), network, joining, ledger)) as state:
         freeze_loaded_objects()
         trio.run(_serve_until_signal, state, port, announce)
 

@@ -28,9 +28,11 @@ _STOP_S_MAX: Final = 10.0
 
 
 class Office:
-    def __init__(self, venue: Path, network: NetworkSettings, joining: JoinServerOptions) -> None:
+    def __init__(
+        self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, ledger: str | None = None
+    ) -> None:
         self.venue, self.network = venue, network
-        self.sync = BackgroundSync(venue, network)
+        self.sync = BackgroundSync(venue, network, ledger)
         self.joining = JoinListener(venue, joining)
         self.loader = Loader(venue, self.sync)
         self.changed_at = time.monotonic()

@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 
 import trio
 
+from gateway.forwarding.office_uplink import OfficeUplink, run_office_uplink
 from gateway.office.confirmations import ListConfirmations, list_versions
 from gateway.office.progress import describe_failure
 from mesh.core.kinds import SELLING, Lane, Role
@@ -22,6 +23,7 @@ from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.net.network import Network, NetworkSettings
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.office.ledger_link import THE_LEDGER, sync_after_round
 from mesh.shell.office.publishing import PublishingRound
 from mesh.shell.office.registry_recovery import recover_registry
 from mesh.shell.office.venue import build_bootstrap
@@ -48,11 +50,13 @@ _SAVE_S: Final = 30.0
 class BackgroundSync:
     """:meth:`run` needs a thread of its own, because waiting for the lock blocks. Other threads read the attributes."""
 
-    def __init__(self, venue: Path, settings: NetworkSettings) -> None:
+    def __init__(self, venue: Path, settings: NetworkSettings, ledger: str | None = None) -> None:
+        self.ledger = ledger
+        """The ledger's address, if it overrides the venue configuration."""
         self._venue, self._directory, self._settings = venue, venue / MANAGER_DIRECTORY, settings
         self.state = "Starting"
         self.synced_at: float | None = None
-        """When the office last had all entries of a connected device, in Unix seconds."""
+        """When the office last had all entries of a connected device or the ledger, in Unix seconds."""
         self.reached: tuple[str, ...] = ()
         """The devices that confirmed the last publishing round."""
         self.confirmations = ListConfirmations(self._directory)
@@ -115,9 +119,10 @@ class BackgroundSync:
                 device.node.zone = "" if config is None else config.zones[0]
                 network = Network(device, self._settings)
                 await nursery.start(network.run)
-                nursery.start_soon(self._keep_publishing, device, network)
+                uplink = await nursery.start(run_office_uplink, device, self.ledger)
+                nursery.start_soon(self._keep_publishing, device, network, uplink)
                 nursery.start_soon(self._serve_status, device)
-                nursery.start_soon(self._keep_observing, device)
+                nursery.start_soon(self._keep_observing, device, uplink)
                 while not (self._is_paused or is_awaited(self._directory)):  # noqa: ASYNC110  # Another process asks.
                     await trio.sleep(POLL_S)
                 nursery.cancel_scope.cancel()
@@ -129,24 +134,26 @@ class BackgroundSync:
             async with serve_status(self._directory, StatusReporter(device).report):
                 await trio.sleep_forever()
 
-    async def _keep_observing(self, device: Device) -> NoReturn:
+    async def _keep_observing(self, device: Device, uplink: OfficeUplink) -> NoReturn:
         while True:
-            await self._observe(device)
+            await self._observe(device, uplink)
             await trio.sleep(OBSERVE_S)
 
-    async def _observe(self, device: Device) -> None:
+    async def _observe(self, device: Device, uplink: OfficeUplink) -> None:
         now, status = time.time(), device.node.status(trio.current_time())
         peers = status.peers
         self.confirmations.record(device, [peer.peer for peer in peers if peer.in_step])
-        if not peers:
-            self.state = "No device is connected"
+        if not (peers or uplink.is_connected):
+            self.state = "No device is connected" + (uplink.problem and f". Ledger: {uplink.problem}")
         elif (backlog := device.node.backlog(trio.current_time())) is not None:
             self.state = f"Catching up: {backlog.percent}%"
         else:
-            self.state = "Connected"
+            self.state = (
+                "Connected" if peers else f"Connected to the ledger only{uplink.problem and ': '}{uplink.problem}"
+            )
             # While sales keep arriving, two devices may never hold exactly the same entries at one moment.
             settled = any(trio.current_time() - peer.met_at > COMPARE_S for peer in peers) and not status.missing
-            if settled or any(peer.in_step for peer in peers):
+            if settled or uplink.is_in_sync or any(peer.in_step for peer in peers):
                 await device.replica.committed()
                 self.synced_at = now
         if self.synced_at == now and now - self._saved_at > _SAVE_S:
@@ -154,15 +161,15 @@ class BackgroundSync:
             with suppress(OSError):
                 replace_advisory_file(self._directory / SYNCED_FILE, b"")
 
-    async def _keep_publishing(self, device: Device, network: Network) -> NoReturn:
+    async def _keep_publishing(self, device: Device, network: Network, uplink: OfficeUplink) -> NoReturn:
         """Publish to every device when there is something new."""
         recover_at = trio.current_time() + RECOVER_S
         while True:
             if self._round_wanted is not None or self._published != _own_heads(device) or self._has_latecomers(device):
-                await self._publish(device, network)
+                await self._publish(device, network, uplink)
             elif trio.current_time() >= recover_at:
                 peers = device.node.status(trio.current_time()).peers
-                recover_registry(self._venue, device, has_synced=any(peer.in_step for peer in peers))
+                recover_registry(self._venue, device, has_synced=uplink.is_in_sync or any(one.in_step for one in peers))
                 recover_at = trio.current_time() + RECOVER_S
             network.on_found = lambda peer: self._discovered.add(peer.node)
             await trio.sleep(POLL_S)
@@ -177,17 +184,19 @@ class BackgroundSync:
         versions = list_versions(device.views)
         return any(self.confirmations.lacking(bar, versions) for bar in trusted)
 
-    async def _publish(self, device: Device, network: Network) -> None:
+    async def _publish(self, device: Device, network: Network, uplink: OfficeUplink) -> None:
         heads, wanted = _own_heads(device), self._round_wanted
         publishing = PublishingRound(device, network, open_authority(self._venue / AUTHORITY_DIRECTORY).released())
         await publishing.run()
+        has_ledger = await sync_after_round(uplink, publishing)
         await device.replica.flushed()
         if sum(Role.MANAGER in one.roles for one in device.devices.all()) == 1:  # It confirmed only our own entries.
             self.confirmations.record(device, publishing.reached.values())
         self._republish_at = time.monotonic() + REPUBLISH_S
-        recover_registry(self._venue, device, has_synced=publishing.was_in_sync)
+        recover_registry(self._venue, device, has_synced=publishing.was_in_sync or has_ledger)
         self._discovered = set(publishing.discovered)
         self._published, self.reached = heads, tuple(sorted(one.name for one in publishing.reached.values()))
+        self.reached += (THE_LEDGER,) if has_ledger else ()
         if network.settings != self._settings:
             network.settings = self._settings
             await network.move(device.node.zone)

@@ -102,11 +102,6 @@ def run(
 @payouts.command()
 @click.argument("name", metavar="[RUN]", required=False)
 @venue_option
-@click.option(
-    "--ledger",
-    metavar="URL",
-    help="The settlement service, as https://HOST:PORT [default: from the venue configuration, or found by mDNS].",
-)
 @click.option("--name", "holder", metavar="NAME", help="Holder of the account to pay from, for SEPA transfers.")
 @click.option("--iban", help="IBAN of the account to pay from.")
 @click.option("--bic", default="", help="Its BIC, if your bank requires it.")
@@ -127,7 +122,6 @@ def export(  # noqa: PLR0913 - one parameter per option
     name: str | None,
     venue: Path,
     *,
-    ledger: str | None,
     holder: str | None,
     iban: str | None,
     bic: str,
@@ -141,12 +135,12 @@ def export(  # noqa: PLR0913 - one parameter per option
 ) -> None:
     """Write a signed run's bank files: pain.001 for SEPA, and CSV for other transfers.
 
-    The office must reach a gateway and the settlement service, to make sure that no other office pays the same money.
+    The office must reach the ledger, to make sure that no other office pays the same money. mDNS can find it too.
     Exporting again gives the same files. RUN may be left out if only one run awaits its export.
     """
     debtor = make_debtor(holder or "", iban or "", bic) if holder or iban or bic else None
     options = ExportOptions(datetime.now().astimezone().date(), debtor, day.date() if day else None, decimal_comma)
-    office = connect_office(venue, network, None if ledger is None else parse_upstream(ledger))
+    office = connect_office(venue, network, network["ledger"] and parse_upstream(network["ledger"]))
     prepare_directory(out)
     _fetch_entries(venue, network)
     with open_claims(venue, page, use_page=not no_page) as claims, page_errors("No file was written"):

@@ -20,7 +20,14 @@ from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json
 from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.publish import Publication, fetch_entries, network_options, report_publication, sync_with_devices
+from mesh.commands.publish import (
+    Publication,
+    fetch_entries,
+    network_options,
+    read_config,
+    report_publication,
+    sync_with_devices,
+)
 from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
@@ -77,7 +84,8 @@ def _at_office(
                 return office.has_signed
 
     with exit_on_error():
-        is_reachable = bool(network["mdns"] or network["peers"]) and fetch_entries(venue, **network).reached
+        has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
+        is_reachable = bool(has_path) and fetch_entries(venue, **network).reached
         if not trio.run(run):
             return
         publication = sync_with_devices(venue, **network, quiet=True) if is_reachable else Publication(venue)

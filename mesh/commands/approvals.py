@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import click
 import trio
@@ -23,7 +23,6 @@ from mesh.commands.publish import (
 from mesh.commands.table import format_table
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
-from mesh.shell.net.network import Endpoint
 from mesh.shell.office.approvals import OpenApproval, list_approvals, release_approvals
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
@@ -36,16 +35,14 @@ _NOT_REACHED: Final = "No device was reached, so some approvals may be missing."
 @venue_option
 @network_options
 @_JSON
-def approvals_command(
-    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, as_json: bool
-) -> None:
+def approvals_command(venue: Path, *, as_json: bool, **network: Any) -> None:
     """List the approvals that reserve money for unfinished orders.
 
     The ledger approves a tap above the offline limits by reserving its amount. The reader uses or releases the
     approval within minutes, unless it fails or loses its network.
     """
     with exit_on_error():
-        publication = sync_with_devices(venue, peers, interface, mdns=mdns, quiet=True)
+        publication = sync_with_devices(venue, **network, quiet=True)
         print_registry_update(publication.recovery)
         found, currency = trio.run(list_approvals, venue), read_config(venue).currency
     if as_json:
@@ -66,16 +63,7 @@ def approvals_command(
 @venue_option
 @network_options
 @_JSON
-def release_command(
-    number: str | None,
-    device: str | None,
-    venue: Path,
-    peers: tuple[Endpoint, ...],
-    interface: str | None,
-    *,
-    mdns: bool,
-    as_json: bool,
-) -> None:
+def release_command(number: str | None, device: str | None, venue: Path, *, as_json: bool, **network: Any) -> None:
     """Release money that is reserved on a wristband for unfinished orders.
 
     Ask the staff of the reader first. If they did complete the order while offline, a copy of the wristband could
@@ -88,7 +76,7 @@ def release_command(
     with exit_on_error():
         if number is None and device is None:
             raise LocalError("give a wristband's number or --device. 'tapmesh venue approvals' lists both")
-        sync = partial(sync_with_devices, venue, peers, interface, mdns=mdns, quiet=True)
+        sync = partial(sync_with_devices, venue, **network, quiet=True)
         publication = sync()
         print_registry_update(publication.recovery)
         released, currency = trio.run(release_approvals, venue, number, device), read_config(venue).currency

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import click
 import trio
@@ -17,7 +18,6 @@ from mesh.commands.publish import network_options, try_publish
 from mesh.commands.table import format_table
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.shell.net.network import Endpoint
 from mesh.shell.office.lists import record_prices
 from mesh.shell.office.state import load_office
 from mesh.views.lists.price_review import product_details
@@ -34,16 +34,7 @@ def catalogue() -> None:
 @dry_run_option
 @yes_option
 @network_options
-def publish(
-    prices: Path,
-    venue: Path,
-    peers: tuple[Endpoint, ...],
-    interface: str | None,
-    *,
-    dry_run: bool,
-    yes: bool,
-    mdns: bool,
-) -> None:
+def publish(prices: Path, venue: Path, *, dry_run: bool, yes: bool, **network: Any) -> None:
     """Publish PRICES, a CSV, .xlsx or .ods file, as the new price list.
 
     The header row must have the columns product and price; vat and category are optional. Prices include VAT. The list
@@ -68,7 +59,7 @@ def publish(
             return
         trio.run(record_prices, venue, preview.rows)
         if_unreached = "No bar was reached, so none has the new prices yet"
-        try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
+        try_publish(venue, **network, subject="list", if_unreached=if_unreached)
 
 
 @catalogue.command()

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import click
 import trio
@@ -21,15 +21,18 @@ from mesh.commands.options import interface_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
 from mesh.commands.unpublished import office_command as office_command  # noqa: PLC0414 - re-exported
+from mesh.core.ledger_address import BadLedgerAddress, parse_ledger_address
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.office.ledger_link import THE_LEDGER, LedgerLink, sync_after_round
 from mesh.shell.office.publishing import PublishingRound
 from mesh.shell.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
 from mesh.shell.office.venue import build_bootstrap, edit_document
 from mesh.shell.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.shell.system.output import Output
+from mesh.shell.system.services import load_service
 from mesh.views.config.automerge_document import ConfigEdit
 from mesh.views.config.document import VenueConfig
 
@@ -47,12 +50,17 @@ class Publication:
 
     venue: Path
     reached: list[str] = field(default_factory=list)
-    """Names of devices that confirmed holding the manager's entries."""
+    """Names of devices that confirmed holding the manager's entries, and `THE_LEDGER` if it did."""
     warnings: list[str] = field(default_factory=list)
     recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
+    ledger: str | None = None
+    """The ledger's address, if the office knows one."""
+    ledger_warning: str = ""
 
     @property
     def summary(self) -> str:
+        if self.reached == [THE_LEDGER]:
+            return "Published to the ledger only. Devices with an uplink download the changes and pass them on."
         return f"Published to {_format_names(self.reached)}. Devices pass the changes on to each other."
 
     async def run(self, program: Program) -> None:
@@ -60,6 +68,8 @@ class Publication:
         before = view.changes()
         retired = open_authority(self.venue / AUTHORITY_DIRECTORY).released()
         publishing = PublishingRound(program.device, program.network, retired)
+        link: LedgerLink | None = None
+        has_ledger = False
         async with trio.open_nursery() as nursery:
 
             async def until_stopped() -> None:
@@ -68,12 +78,21 @@ class Publication:
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(until_stopped)
-            await publishing.run()
+            if self.ledger is not None:
+                link = await nursery.start(load_service("office_uplink"), program.device, self.ledger)
+            if link is None or program.options.mdns or program.options.peers:
+                await publishing.run()
+            has_ledger = link is not None and await sync_after_round(link, publishing)
             # Otherwise the next command, perhaps an urgent revocation, would have to fold the download again.
             await program.device.checkpoints.wait_until_saved()
             nursery.cancel_scope.cancel()
         self.reached = sorted(device.name for device in publishing.reached.values())
-        self.recovery = recover_registry(self.venue, program.device, has_synced=publishing.was_in_sync)
+        if has_ledger:
+            self.reached.append(THE_LEDGER)
+        elif link is not None:
+            self.ledger_warning = f"Not synced with the ledger: {link.problem or 'it did not respond in time'}."
+            self.warnings.append(self.ledger_warning)
+        self.recovery = recover_registry(self.venue, program.device, has_synced=publishing.was_in_sync or has_ledger)
         if (config := view.document()) is not None:
             self.warnings += unknown_zone_lines(publishing, config.zones)
         self.warnings += unreached_lines(publishing)
@@ -85,9 +104,18 @@ def read_config(venue: Path) -> VenueConfig:
     return trio.run(edit_document, venue, ConfigEdit())
 
 
+def _parse_ledger(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+    try:
+        return None if text is None else parse_ledger_address(text)
+    except BadLedgerAddress as error:
+        raise click.BadParameter(str(error)) from error
+
+
 def network_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the peer discovery options `--peer`, `--mdns` and `--interface`."""
+    """Add the options that find devices and the ledger: `--peer`, `--mdns`, `--interface` and `--ledger`."""
+    ledger_help = "Sync with the ledger at https://HOST:PORT too [default: from the venue configuration]."
     for option in (
+        click.option("--ledger", metavar="URL", callback=_parse_ledger, help=ledger_help),
         interface_option,
         click.option("--mdns/--no-mdns", default=True, help="Discover devices over mDNS [default: yes]."),
         click.option("--peer", "peers", type=EndpointType(), multiple=True, help="Address of a device; repeatable."),
@@ -99,8 +127,8 @@ def network_options(command: Callable[..., None]) -> Callable[..., None]:
 @click.command()
 @venue_option
 @network_options
-def publish(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
-    """Send the office's changes to the devices on this network.
+def publish(venue: Path, **network: Any) -> None:
+    """Send the office's changes to the devices on this network, and to the ledger.
 
     Run this after changing limits or zones, or after enrolling or revoking devices. It syncs with every device that it
     finds, in any zone, and then exits. Devices pass the changes on and keep selling meanwhile.
@@ -112,17 +140,24 @@ def publish(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, 
     Examples:
       tapmesh venue publish --venue ./event
       tapmesh venue publish --venue ./event --peer 192.0.2.31:7400
+      tapmesh venue publish --ledger https://ledger.example.org:7443
     """
     with exit_on_error():
-        publish_to_devices(venue, peers, interface, mdns=mdns)
+        publish_to_devices(venue, **network)
 
 
 def sync_with_devices(
-    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, quiet: bool = False
+    venue: Path,
+    peers: tuple[Endpoint, ...],
+    interface: str | None,
+    *,
+    mdns: bool,
+    quiet: bool = False,
+    ledger: str | None = None,
 ) -> Publication:
-    """Exchange entries with all reachable devices. With `quiet`, notices about what arrives are not printed."""
+    """Exchange entries with all reachable devices and the ledger. With `quiet`, what arrives is not printed."""
     config = read_config(venue)
-    publication = Publication(venue)
+    publication = Publication(venue, ledger=ledger or config.ledger)
     options = ProgramOptions(
         venue / MANAGER_DIRECTORY,
         zone=config.zones[0],
@@ -141,23 +176,33 @@ def sync_with_devices(
     return publication
 
 
-def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
+def publish_to_devices(
+    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, ledger: str | None = None
+) -> None:
     """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
-    publication = sync_with_devices(venue, peers, interface, mdns=mdns)
+    publication = sync_with_devices(venue, peers, interface, mdns=mdns, ledger=ledger)
     if publication.reached:
         echo(publication.summary)
         print_registry_update(publication.recovery)
     echo_lines(publication.warnings)
     if not publication.reached:
         raise NoDeviceReached(
-            "no device was reached: nothing was published or fetched. Is this machine on the devices' network? To "
+            "no device was reached: nothing was published or fetched. Is this machine on the devices' network? "
+            "From elsewhere, pass the ledger's address with --ledger. To "
             f"publish by file, run 'tapmesh venue starter --venue {venue} --out update.starter', then on any device, "
             "even a running one: 'tapmesh device load update.starter --dir DIR'"
         )
 
 
 def try_publish(
-    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, subject: str, if_unreached: str
+    venue: Path,
+    peers: tuple[Endpoint, ...],
+    interface: str | None,
+    *,
+    mdns: bool,
+    subject: str,
+    if_unreached: str,
+    ledger: str | None = None,
 ) -> None:
     """Publish a change that is already recorded. If no device is reachable, print advice instead of failing.
 
@@ -167,17 +212,21 @@ def try_publish(
         report_unpublished(venue, subject=subject)
         return
     try:
-        publish_to_devices(venue, peers, interface, mdns=mdns)
+        publish_to_devices(venue, peers, interface, mdns=mdns, ledger=ledger)
     except NoDeviceReached:
         report_unpublished(venue, if_unreached)
 
 
-def fetch_entries(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> Publication:
+def fetch_entries(
+    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, ledger: str | None = None
+) -> Publication:
     """Sync before a command that depends on the devices' entries. Prints only to standard error."""
     open_authority(venue / AUTHORITY_DIRECTORY)
     click.echo("Fetching updates from the devices.", err=True)
-    publication = sync_with_devices(venue, peers, interface, mdns=mdns, quiet=True)
+    publication = sync_with_devices(venue, peers, interface, mdns=mdns, ledger=ledger, quiet=True)
     print_registry_update(publication.recovery)
+    if publication.ledger_warning and not publication.reached:
+        click.echo(publication.ledger_warning, err=True)
     return publication
 
 

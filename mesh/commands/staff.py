@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import click
 import trio
@@ -17,7 +18,6 @@ from mesh.commands.table import format_table
 from mesh.core.text import format_count
 from mesh.entries.staff import StaffList
 from mesh.limits import STAFF_CSV_BYTES_MAX
-from mesh.shell.net.network import Endpoint
 from mesh.shell.office.lists import plan_staff, record_staff
 from mesh.shell.office.state import load_office
 from mesh.spreadsheets.staff import StaffRow, read_staff
@@ -33,9 +33,7 @@ def staff() -> None:
 @venue_option
 @dry_run_option
 @network_options
-def publish(
-    people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, dry_run: bool, mdns: bool
-) -> None:
+def publish(people: Path, venue: Path, *, dry_run: bool, **network: Any) -> None:
     """Publish PEOPLE, a CSV, .xlsx or .ods file, as the new list of cashiers.
 
     The header row must have the column name; pin is optional. Generated PINs are shown only once. After the first list,
@@ -64,7 +62,7 @@ def publish(
             echo_lines(format_table([("PIN", "Cashier"), *((pin, name) for name, pin in pins.items())]))
         echo(f"{format_count(len(roster.cashiers), 'cashier')} can sign in.")
         if_unreached = "No bar was reached, so none has the new list yet"
-        try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
+        try_publish(venue, **network, subject="list", if_unreached=if_unreached)
 
 
 def describe_staff_changes(before: StaffList | None, after: StaffList, rows: Sequence[StaffRow]) -> Iterator[str]:

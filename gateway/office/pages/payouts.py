@@ -65,6 +65,8 @@ def _office(form: Submission, ledger: SettlementAddress | None = None) -> Direct
     def sync() -> None:
         form.sync()
 
+    if ledger is None and form.office.sync.ledger is not None:
+        ledger = parse_upstream(form.office.sync.ledger)
     settings = form.office.network
     network = {"mdns": settings.mdns, "interface": next(iter(settings.interfaces or ()), None)}
     return replace(connect_office(form.venue, network, ledger), sync=sync)

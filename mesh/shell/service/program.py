@@ -110,6 +110,7 @@ class ProgramOptions:
     """The program's name in its metrics. It is not an option: the command replaces it."""
     own_catalogue: Mapping[str, str] | None = None
     """The venue's own translation, for the courier page. It is not an option either."""
+    metered: bool = False
 
     def settings(self, *, one_shot: bool = False) -> NetworkSettings:
         """Return the network settings. Without --listen, a program keeps a default port, and a command takes any."""
@@ -184,6 +185,10 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
             help=f"Serve the page for staff phones at HOST:PORT [without a value: {ACCESS_POINT[0]}].",
         ),
         click.option("--upstream", "upstreams", multiple=True, help=UPSTREAM_HELP),
+        click.option(
+            "--metered/--no-metered",
+            help="Download revocations, settings and proofs from the ledger, but not other sites' sales [default: no].",
+        ),
         click.option(
             "--heartbeats/--no-heartbeats",
             default=True,

@@ -110,6 +110,8 @@ class StatusReporter:
                 "remaining": health.remaining,
                 "refused": list(health.refused[:STATUS_UNFINISHED_MAX]),
                 "trouble": health.trouble,
+                "to_download": health.to_download,
+                "omitted": health.omitted,
             }
             for health in found
         ]

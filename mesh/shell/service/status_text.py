@@ -83,9 +83,12 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
         yield from _peers(status["peers"], status.get("upstreams") or ())
         if catch_up := status.get("catch_up"):
             yield _catch_up(catch_up)
+        is_behind = catch_up or any(
+            one.get("to_download") or one.get("omitted") for one in status.get("upstreams") or ()
+        )
         if status["missing"]["logs"]:
             yield from _missing(status["missing"], status["coming"])
-        elif status["peers"] and all(peer["in_step"] for peer in status["peers"]) and not catch_up:
+        elif status["peers"] and all(peer["in_step"] for peer in status["peers"]) and not is_behind:
             yield "Up to date"
     else:
         yield "Not running: showing the data on this device's disk"
@@ -97,13 +100,21 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
         authors = truncate(", ".join(item["devices"]), _SOURCES_CHARS)
         yield f"Phone {item['phone'][:4]} picked up sales from {authors} {age} ago"
     for item in status.get("upstreams") or ():
-        refused = f", {len(item['refused'])} refused" if item["refused"] else ""
-        state = "" if item["reached"] else " NOT REACHED"
-        yield f"Upstream{state}: {item['remaining']:,} to upload{refused}, {item['upstream']}"
+        yield from _upstream(item)
     yield from _unfinished(status.get("stopped", _NO_STOPPED_READERS))
     yield from _money_at_risk(status["own"], running=status["running"])
     if "fiscal" in status:
         yield _fiscal(status["fiscal"])
+
+
+def _upstream(item: StatusDocument) -> Iterator[str]:
+    refused = f", {len(item['refused'])} refused" if item["refused"] else ""
+    state = "" if item["reached"] else " NOT REACHED"
+    yield f"Upstream{state}: {item['remaining']:,} to upload{refused}, {item['upstream']}"
+    if item.get("to_download"):
+        yield f"  {item['to_download']:,} to download"
+    if item.get("omitted"):
+        yield f"  Metered: other sites' sales are not downloaded ({item['omitted']:,} entries)"
 
 
 def _warnings(warnings: Sequence[StatusDocument]) -> Iterator[str]:

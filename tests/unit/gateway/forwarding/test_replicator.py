@@ -274,7 +274,7 @@ async def test_lost_response_loses_nothing(sites, venue, path):
 async def test_other_sites_publish_statements_only_if_the_uploader_does_not(sites, venue, uploader_stays):
     north, south, wristband = await sites.add("north"), await sites.add("south"), Wristband(venue, 1)
     wristband.issue(till := LogWriter(venue.device("till", Role.TILL)), 5000)
-    check = CheckRequest(wristband.record.card, record_hash(wristband.sealed), next(iter(Limit)))
+    check = CheckRequest(wristband.card, record_hash(wristband.sealed), next(iter(Limit)))
     await north.receive(till)
     await north.device.append(Lane.CONTROL, Kind.CHECK_REQUEST, check.encode())
     await north.run()
