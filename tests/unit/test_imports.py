@@ -40,6 +40,7 @@ PURE: Final = tuple(
     gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
     gateway.traders.accounts gateway.traders.bar_nights gateway.traders.book gateway.traders.drafts
     gateway.traders.figures gateway.traders.statement
+    gateway.download gateway.download_api gateway.forwarding.statements
     gateway.forward gateway.settlement.accounting mesh.core mesh.device mesh.entries mesh.errors mesh.limits
     mesh.planning.changes
     mesh.planning.clone mesh.planning.exposure mesh.planning.analysis mesh.planning.plan mesh.planning.figures

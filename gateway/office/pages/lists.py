@@ -21,6 +21,7 @@ from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, STAFF_CSV_BYTES_MAX, STOCK_CSV_BYTES_MAX
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.office.ledger_link import THE_LEDGER
 from mesh.shell.office.lists import plan_delivery, plan_staff, record_delivery, record_prices, record_staff
 from mesh.shell.office.state import OfficeState, load_office
 from mesh.spreadsheets.staff import read_staff
@@ -119,7 +120,8 @@ def publish(form: Submission) -> Done:
     reached = form.sync()
     if not reached:
         raise LocalError("no device was reached. Check that this computer is on the devices' network")
-    return Done(f"Synced with {format_count(len(reached), 'device')}.")
+    devices = format_count(sum(name != THE_LEDGER for name in reached), "device")
+    return Done(f"Synced with {devices}{' and the ledger' if THE_LEDGER in reached else ''}.")
 
 
 def _confirm(form: Submission, title: str, summary: str, notes: _Notes, warnings: list[str], **details: object) -> None:

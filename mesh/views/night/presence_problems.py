@@ -17,7 +17,9 @@ from mesh.views.night.wording import Wording
 
 RECENT_MS: Final = 15 * 60_000
 """Bars are switched off after they close, so a complete night is stale only after this time without contact."""
-STALE_CODES: Final = frozenset({"observer_stopped", "observer_cut_off", "observer_behind", "no_recent_contact"})
+STALE_CODES: Final = frozenset(
+    {"observer_stopped", "observer_cut_off", "observer_behind", "observer_metered", "no_recent_contact"}
+)
 """The problems that mean that the report may be out of date."""
 GATEWAY_CODES: Final = frozenset({"gateway_silent", "uplink_down"})
 _NAMES_MAX: Final = 3
@@ -80,6 +82,9 @@ def _observer_problem(
     if live is None:
         code, text = "observer_stopped", f"{own.name} is not running, {effect}"
         remedy = "Start it, or get this report from a running gateway."
+    elif any(upstream.get("omitted") for upstream in live.get("upstreams") or ()):
+        code, text = "observer_metered", f"{own.name} has a metered uplink, so this report lacks other sites' sales."
+        remedy = "Get this report from the ledger or the office."
     elif _is_cut_off(own, live, others) and not (is_complete and _was_just_connected(live, last_ms, wording)):
         code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
         remedy = "Check its network, or get this report from another device. The bars may still be selling."

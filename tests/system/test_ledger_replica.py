@@ -1,0 +1,90 @@
+"""Sites and an office that share only the ledger."""
+
+import shutil
+from contextlib import ExitStack, closing
+
+import pytest
+
+from mesh.shell.service.status_socket import connect_status
+from tests.support.deadline import DEADLINE_S
+from tests.support.hardware.wristbands import until_gone
+from tests.support.office import OfficeBrowser
+from tests.support.processes.commands import READER, SETTLEMENT, TAPMESH, WRISTBAND
+from tests.support.processes.deployment import Reader, create_office, enrol, start_settlement
+from tests.support.processes.programs import Program, eventually, run, run_ok, unwrap
+
+pytestmark = pytest.mark.full
+FAR_AWAY = ("--no-mdns", "--interface", "127.0.0.1")
+NFC_PORT = "20400"
+
+
+def status(directory):
+    with connect_status(directory, DEADLINE_S) as program:
+        return program.request()
+
+
+def test_sites_that_share_only_the_ledger_decline_each_others_clones(tmp_path, place):
+    office = create_office(tmp_path / "office")
+    with ExitStack() as stack:
+        cloud, hosts, bars = place.host("ledger", "internet"), {}, {}
+        address, home = f"{cloud.address}:7443", enrol(office, "ledger", "settlement")
+        stack.enter_context(cloud.program(SETTLEMENT, "run", "--dir", home, "--listen", address))
+        for site in ("east", "west"):
+            hosts[site] = place.host(site, "internet")
+            place.isolate(hosts[site])
+            options = (f"--upstream=https://{address}", f"--device=udp:127.0.0.1:{NFC_PORT}", "--json")
+            directory = enrol(office, site, "reader", "till")
+            bars[site] = stack.enter_context(hosts[site].program(READER, "run", "--dir", directory, *options))
+        for bar in bars.values():
+            bar.until("ready")
+
+        def tap(site, order, image):
+            with hosts[site].program(WRISTBAND, "run", "--port", NFC_PORT, "--image", tmp_path / image):
+                outcome = bars[site].request(order, "green", "red")
+            until_gone(bars[site])
+            return outcome["event"]
+
+        for here, there in (("east", "west"), ("west", "east")):
+            original, clone = f"{here}.band", f"{here}.clone"
+            run_ok(WRISTBAND, "new", tmp_path / original)
+            assert tap(here, "topup 50", original) == "green"
+            shutil.copy(tmp_path / original, tmp_path / clone)
+            assert tap(here, "sale 5", original) == "green"
+            eventually(lambda: len({status(tmp_path / site)["held"]["digest"] for site in bars}) == 1)
+            assert tap(there, "sale 5", clone) == "red"
+            bars[there].type("cancel")
+        assert not status(tmp_path / "east")["peers"]
+
+
+def test_remote_office_publishes_and_fetches_through_the_ledger(tmp_path):
+    office = create_office(tmp_path / "office")
+    venue = ("--venue", office)
+    with ExitStack() as stack:
+        service = stack.enter_context(start_settlement(enrol(office, "ledger", "settlement")))
+        till, bar = (Reader(enrol(office, name, "reader", "till"), stack) for name in ("Till", "Bar"))
+        address = service.until("ready")["address"]
+        till.start(f"--upstream={address}")
+        bar.start(f"--upstream={address}", "--metered", nfc=False)
+        run_ok(WRISTBAND, "new", tmp_path / "band")
+        assert till.tap("topup 43")["event"] == "green"
+        eventually(lambda: status(bar.directory)["upstreams"][0]["omitted"] > 1)
+        assert "sales are not downloaded" in run_ok(TAPMESH, "status", bar.directory)
+        assert "observer_metered" in run(TAPMESH, "night", bar.directory, "--json").stdout
+        assert "the uplink is metered" in unwrap(run(TAPMESH, "doctor", "--dir", bar.directory).stdout)
+
+        run_ok(TAPMESH, "venue", "revoke", "Bar", *venue, "--yes")
+        published = run_ok(TAPMESH, "venue", "publish", *venue, *FAR_AWAY, "--ledger", address)
+        assert "Published to the ledger only" in published and "NOT REACHED: 1 of 1 devices" in published
+        till.program.first("revoked")
+        bar.program.first("revoked")
+        assert "43.00" in run(TAPMESH, "night", office / "manager").stdout
+
+        run_ok(TAPMESH, "venue", "edit", *venue, "--ledger", address)
+        with (
+            Program(TAPMESH, "office", *venue, *FAR_AWAY, "--port=0", "--join-port=0", "--json") as pages,
+            closing(OfficeBrowser(pages.until("ready")["address"])) as browser,
+        ):
+            browser.wait_for("/", "Connected to the ledger only")
+        service.kill()
+        failed = run(TAPMESH, "venue", "publish", *venue, *FAR_AWAY)
+        assert failed.returncode and "Not synced with the ledger" in failed.stdout and "Published" not in failed.stdout
