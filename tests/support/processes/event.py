@@ -1,6 +1,7 @@
 """A small event run with real programs, as tests/ondisk records it for each release and continues it."""
 
 import json
+import subprocess
 from contextlib import ExitStack
 
 from tests.support.hardware.wristbands import until_gone
@@ -56,4 +57,35 @@ class Event(ExitStack):
         """Wait until the bar's status document meets `condition`."""
         wait_until(lambda: condition(json.loads(self.run("status", self.directory / "bar", "--json"))))
 
-    wait_until = eventually
+    def wait_until_settled(self):
+        """Wait until the bar holds the ledger's acknowledgement of all its money entries."""
+        self.wait_for_bar(
+            lambda status: all(
+                log["receipt_seq"] == log["head_seq"] for log in status["own"]["logs"] if log["lane"] == "MONEY"
+            )
+        )
+
+    def vouchers(self):
+        """Return the numbers of the vouchers that the office printed."""
+        _, *rows = (self.directory / "vouchers.csv").read_text(encoding="ascii").splitlines()
+        return [row.split(",")[0] for row in rows]
+
+    def report(self, command, device):
+        """Return the JSON lines that a reporting command prints for a device."""
+        output = self.run(*command.split(), "--dir", self.directory / device, "--json")
+        return [json.loads(line) for line in output.splitlines()]
+
+
+def unpack_event(commit, directory):
+    """Return the event that a released version recorded, extracted into `directory`."""
+    archive = TREE / "tests/ondisk/events" / f"{commit}.tar.gz"
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive], cwd=directory, check=True)
+    return Event(directory)
+
+
+def phone_address(program):
+    """Return the address at which a running device serves phones."""
+    return program.first("phones")["address"]
+
+
+wait_until = eventually
