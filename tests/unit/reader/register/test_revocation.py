@@ -4,8 +4,14 @@ import pytest
 
 from mesh.core.kinds import Operation
 from mesh.core.revocation import parse_revocation
+from mesh.entries.payment_methods import PaymentMethod
 from reader.card import read_card
 from reader.display.lines import format_line
+from reader.orders.intent import next_basket
+from reader.orders.order import order_for_amount
+from reader.payments.handler import Pay
+from reader.register.revocation import starts_payment
+from reader.tap.events import Arm
 from tests.support.register.checkout import EUR, greens, reds
 
 
@@ -44,3 +50,18 @@ def test_cancelled_reissue_is_not_written_afterwards(world, bar):
     revoke(world, bar)
     before = list(new.slots)
     assert not greens(bar.hold(new)) and new.slots == before
+
+
+def test_started_refund_may_be_completed_but_a_partly_paid_sale_may_not(world, bar):
+    chip, cash = world.chip(2000), Pay(PaymentMethod.CASH)
+    bar.happens(Arm(next_basket(order_for_amount(900, bytes(range(16)), 0))))
+    bar.happens(Pay(PaymentMethod.CASH, 300))
+    assert bar.machine.partial and starts_payment(cash, bar.machine)
+    bar.hold(chip)
+    bar.void_last()
+    assert starts_payment(cash, bar.machine)
+    bar.hold(chip)
+    revoke(world, bar)
+    assert not starts_payment(cash, bar.machine)
+    bar.happens(cash)
+    assert bar.machine.partial is None and len(bar.sales) == 2
