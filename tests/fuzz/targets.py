@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from datetime import date
 from typing import Final
 
+from gateway import download_api
 from gateway.settlement_api import (
     BatchResult,
     BatchStatus,
@@ -99,6 +100,7 @@ from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX
 from mesh.replication.messages import decode_message, encode_message
+from mesh.replication.priority import Priority
 from mesh.views.wristbands.evidence import make_proof, verify_proof
 from reader.bank_cards import caisse_ap
 from tests.support.fiscal.acknowledgements import RECORD, mark_about
@@ -481,6 +483,31 @@ PLAIN: Final = {
     "settlement heads": Target(
         lambda data: encode_heads(decode_heads(data)),
         (encode_heads(HeadsResponse(bytes(16), (LogHeads(LOG_ID, (Position(3, A[3][:32]),)),))),),
+    ),
+    "settlement changes": Target(
+        lambda data: download_api.encode_changes(download_api.decode_changes(data)),
+        (
+            download_api.encode_changes(
+                download_api.ChangePage(
+                    bytes(16),
+                    bytes(8),
+                    9,
+                    True,
+                    2,
+                    (download_api.LogChange(LOG_ID, (Position(3, A[3][:32]),), 9, Priority.MONEY, False),),
+                )
+            ),
+        ),
+    ),
+    "settlement download request": Target(
+        lambda data: download_api.encode_download_request(download_api.decode_download_request(data)),
+        (
+            download_api.encode_download_request(
+                download_api.DownloadRequest(
+                    8192, [download_api.WantedRange(LOG_ID, Position(3, A[3][:32]), (Position(1, A[1][:32]),))]
+                )
+            ),
+        ),
     ),
     "settlement receipts": Target(
         lambda data: encode_statement_page(decode_statement_page(data)),

@@ -42,7 +42,7 @@ def test_sites_that_share_only_the_ledger_decline_each_others_clones(tmp_path, p
             with hosts[site].program(WRISTBAND, "run", "--port", NFC_PORT, "--image", tmp_path / image):
                 outcome = bars[site].request(order, "green", "red")
             until_gone(bars[site])
-            return outcome["event"]
+            return outcome.get("reason", outcome["event"])
 
         for here, there in (("east", "west"), ("west", "east")):
             original, clone = f"{here}.band", f"{here}.clone"
@@ -51,7 +51,7 @@ def test_sites_that_share_only_the_ledger_decline_each_others_clones(tmp_path, p
             shutil.copy(tmp_path / original, tmp_path / clone)
             assert tap(here, "sale 5", original) == "green"
             eventually(lambda: len({status(tmp_path / site)["held"]["digest"] for site in bars}) == 1)
-            assert tap(there, "sale 5", clone) == "red"
+            assert tap(there, "sale 5", clone) == "older_state"
             bars[there].type("cancel")
         assert not status(tmp_path / "east")["peers"]
 
@@ -70,7 +70,7 @@ def test_remote_office_publishes_and_fetches_through_the_ledger(tmp_path):
         eventually(lambda: status(bar.directory)["upstreams"][0]["omitted"] > 1)
         assert "sales are not downloaded" in run_ok(TAPMESH, "status", bar.directory)
         assert "observer_metered" in run(TAPMESH, "night", bar.directory, "--json").stdout
-        assert "the uplink is metered" in unwrap(run(TAPMESH, "doctor", "--dir", bar.directory).stdout)
+        assert "the uplink is metered" in unwrap(run(TAPMESH, "doctor", "--no-network", "--dir", bar.directory).stdout)
 
         run_ok(TAPMESH, "venue", "revoke", "Bar", *venue, "--yes")
         published = run_ok(TAPMESH, "venue", "publish", *venue, *FAR_AWAY, "--ledger", address)
