@@ -27,13 +27,15 @@ _SEARCH_S: Final = 15.0
 
 def connect_office(venue: Path, network: Mapping[str, Any], ledger: SettlementAddress | None = None) -> DirectoryOffice:
     """`network` has the arguments of `sync_with_devices`. Without `ledger`, an export finds it as a gateway does."""
+    options = dict(network)
 
     def sync() -> None:
         collect_closed_devices()
-        sync_with_devices(venue, **network, quiet=True)
+        sync_with_devices(venue, **options, quiet=True)
 
     def ledger_heads() -> Heads:
         address = ledger or trio.run(partial(find_ledger, venue, network["interface"], mdns=network["mdns"]))
+        options["ledger"] = str(address)  # The next sync then needs no gateway.
         return trio.run(_fetch_manager_heads, venue, address)
 
     return DirectoryOffice(venue, sync, ledger_heads)

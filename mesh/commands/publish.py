@@ -30,6 +30,7 @@ from mesh.shell.office.ledger_link import THE_LEDGER, LedgerLink, sync_after_rou
 from mesh.shell.office.publishing import PublishingRound
 from mesh.shell.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
 from mesh.shell.office.venue import build_bootstrap, edit_document
+from mesh.shell.service.catch_up import CatchUpReporter
 from mesh.shell.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.shell.system.output import Output
 from mesh.shell.system.services import load_service
@@ -80,6 +81,7 @@ class Publication:
             nursery.start_soon(until_stopped)
             if self.ledger is not None:
                 link = await nursery.start(load_service("office_uplink"), program.device, self.ledger)
+                nursery.start_soon(CatchUpReporter(program.device, program.output).run, lambda: None)
             if link is None or program.options.mdns or program.options.peers:
                 await publishing.run()
             has_ledger = link is not None and await sync_after_round(link, publishing)

@@ -370,7 +370,7 @@ def test_device_without_peers_is_not_called_up_to_date():
     for lacking in ("to_download", "omitted"):
         ledger = {"upstream": "https://ledger:7443", "reached": True, "remaining": 0, "refused": [], lacking: 3}
         text = format_status({**nothing_missing, "peers": NIGHT["peers"][1:], "upstreams": [ledger]})
-        assert "Up to date" not in text and "download" in text
+        assert "Up to date" not in text and any("download" in line for line in text)
     alone = format_status({**nothing_missing, "peers": []})
     assert "Up to date" not in alone and "No connection: new sales are not synced" in alone
 
