@@ -178,7 +178,7 @@ class Forwarder:
         """The number of the last upload that contained only control logs."""
         self._failures = 0
         self._paused_s = 0.0
-        """The sum of the pauses since the last success."""
+        """The sum of the pauses since the service last succeeded or was unreachable."""
         self._ignores_heads = False
         self.pace = UploadPacer()
 
@@ -292,13 +292,16 @@ class Forwarder:
         """Record that the service works, so that the next outage starts with short pauses again."""
         self._failures, self._paused_s = 0, 0.0
 
-    def failed(self) -> float:
+    def failed(self, *, is_unreachable: bool = False) -> float:
         """Record a failed request, and return the seconds to wait before retrying.
 
-        Pauses stay within `_FAILOVER_RETRY_S` for the first `_FAILOVER_S` of an outage, and then grow with its length.
+        Pauses stay within `_FAILOVER_RETRY_S` while the service is unreachable, and for the first `_FAILOVER_S` of
+        other errors. Then they grow.
         """
         self._failures += 1
         self.pace.lost()
+        if is_unreachable:
+            self._paused_s = 0.0
         pause_s = self._backoff_s(self._failures, max(_FAILOVER_RETRY_S, self._paused_s - _FAILOVER_S))
         self._paused_s += pause_s
         return pause_s

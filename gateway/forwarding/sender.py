@@ -18,6 +18,7 @@ from gateway.forwarding.acknowledgements import AcknowledgementQueue
 from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.settlement_api import HeadsResponse, OfferedBatch, StatementPage, UploadResponse
+from gateway.upstreams.settlement import UpstreamUnavailable
 from mesh.core.acknowledgement import VerifiedAcknowledgement, decode_acknowledgement, verify_acknowledgement
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Lane
@@ -25,6 +26,7 @@ from mesh.core.online_check import verify_check_response
 from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.replication.frontier import LogState
+from mesh.shell.net.tls import HandshakeRefused
 
 
 class LocalLogs(Protocol):
@@ -224,7 +226,7 @@ class Sender:
             self._report_error(str(error))
             if self.batches is not None:
                 self._count_published(await self.batches.publish_withheld())
-            return self._forwarder.failed()
+            return self._forwarder.failed(is_unreachable=isinstance(error, UpstreamUnavailable | HandshakeRefused))
         self._forwarder.succeeded()
         return UPSTREAM_POLL_S
 

@@ -125,6 +125,7 @@ class SettlementClient:
             body_bytes_max=UPSTREAM_BATCH_BYTES_MAX,
             check_server=self._check_server,
             reconnects=False,
+            detects_outages=True,
         )
 
     async def heads(self) -> settlement_api.HeadsResponse:

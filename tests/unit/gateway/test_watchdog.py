@@ -3,15 +3,20 @@
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from itertools import count
+from random import Random
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
+from gateway.forwarding.sender import Sender
 from gateway.settlement.api.service import error_response
 from gateway.upstreams.http_client import HttpClient
 from gateway.upstreams.http_errors import RequestFailed
+from gateway.upstreams.settlement import UpstreamRefused, UpstreamUnavailable
 from gateway.upstreams.watchdog import POLL_S, TcpProgress, Watchdog
 from mesh.shell.net.network import Endpoint
+from mesh.shell.net.tls import HandshakeRefused
 from mesh.web.http import Request, Response, serve_connection
 
 GET = Request("GET", "/", {}, b"")
@@ -101,3 +106,12 @@ async def test_keepalives_are_sent_only_on_request(mock_clock, server, rest, sta
     async with await trio.open_tcp_stream(*server.address) as stream:
         await stream.send_all(f"GET / HTTP/{rest}\r\nhost: ledger\r\n\r\n".encode())
         assert (await stream.receive_some()).split()[1] == status
+
+
+@pytest.mark.parametrize(
+    ("error", "backs_off"), [(UpstreamUnavailable, False), (HandshakeRefused, False), (UpstreamRefused, True)]
+)
+async def test_only_a_ledger_that_responds_with_errors_is_retried_ever_less_often(error, backs_off):
+    ledger = AsyncMock(**{"heads.side_effect": error("down")})
+    sender = Sender(None, ledger, None, Random(1), lambda notice: None)
+    assert (max([await sender.run_round() for _ in range(200)]) > 2) == backs_off
