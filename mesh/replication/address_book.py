@@ -218,7 +218,7 @@ class AddressBook:
             previous, tried = self._offered.pop(node, (None, set()))
             if contacts := self._contacts(node):
                 best, addresses = contacts[0], {address for contact in contacts for address in contact.addresses}
-                found = CandidateFound(node, plain_zone(best.zone), best.is_gateway)
+                found = CandidateFound(node, plain_zone(best.zone), best.is_gateway, self.is_announced(node))
                 self._offered[node] = found, addresses
                 if found != previous or not addresses <= tried:
                     effects.append(found)

@@ -135,8 +135,8 @@ class Overlay:
         """Process one event and return its effects. `now` is monotonic time in seconds."""
         self.now = now
         match event:
-            case overlay_events.CandidateFound(node, zone, is_gateway):
-                self._on_found(node, plain_zone(zone), now, is_gateway=is_gateway)
+            case overlay_events.CandidateFound():
+                self._on_found(event, now)
             case overlay_events.CandidateLost(node):
                 self._forget(node)
             case overlay_events.LinkOpened():
@@ -195,13 +195,14 @@ class Overlay:
 
     # -- Event handlers --------------------------------------------------------------------------------------------
 
-    def _on_found(self, node: str, zone: str, now: float, *, is_gateway: bool) -> None:
+    def _on_found(self, event: overlay_events.CandidateFound, now: float) -> None:
+        node, zone = event.node, plain_zone(event.zone)
         known = self._forget(node)
         if (self.zone_bound and zone != self.zone) or len(self._candidates) >= DISCOVERED_NAMES_MAX:
             return
         delay_s = TIE_BREAK_S if node < self.node and not (self.bridges or self.is_transient) else 0.0
         candidate = known or DialCandidate(node, node, not_before=now + delay_s, found_at=now)
-        candidate.zone, candidate.is_gateway = zone, is_gateway
+        candidate.zone, candidate.is_gateway, candidate.is_announced = zone, event.is_gateway, event.is_announced
         candidate.failures, candidate.pause_s, candidate.refuses_until = 0, 0.0, -math.inf
         self._candidates[node] = self._by_zone.setdefault(zone, {})[node] = candidate
         # Dial the first peer quickly: a courier stays only for seconds. Later dials wait for more candidates.
@@ -393,8 +394,9 @@ class Overlay:
 
     def _is_counted(self, node: str, *, bridges: bool) -> bool:
         candidate = self._candidates.get(node)
-        is_local = self.now < self._settled_at if candidate is None else candidate.zone == self.zone
-        return is_local and not bridges and not self.is_gateway
+        if bridges or self.is_gateway or (candidate is not None and candidate.zone != self.zone):
+            return False
+        return self.now < self._settled_at or (candidate is not None and candidate.is_announced)
 
     def _is_static(self, link: OverlayLink) -> bool:
         return link.candidate in self._addresses or link.node in self._static_nodes()

@@ -19,6 +19,8 @@ class CandidateFound:
     node: str
     zone: str
     is_gateway: bool = False
+    is_announced: bool = True
+    """False if its address is only saved or shared. It may then have this device as its one static peer."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,7 @@ class DialCandidate:
     node: str | None = None
     zone: str | None = None
     is_gateway: bool = False
+    is_announced: bool = True
     dialled_at: float = -math.inf
     failures: int = 0
     failed_at: float = -math.inf

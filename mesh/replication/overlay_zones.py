@@ -101,8 +101,6 @@ class ZoneOverlay(Overlay):
         if len(local) >= self.wanted:
             linked = self._nodes()
             for node, candidate in self._by_zone.get(self.zone, {}).items():
-                if node not in linked and self.now < self._last_heard(candidate) + SILENT_AFTER_S:
+                heard_at = max(candidate.found_at, self.heard_at.get(node, candidate.found_at))
+                if node not in linked and not candidate.is_gateway and self.now < heard_at + SILENT_AFTER_S:
                     yield node
-
-    def _last_heard(self, candidate: DialCandidate) -> float:
-        return max(candidate.found_at, self.heard_at.get(candidate.name, candidate.found_at))

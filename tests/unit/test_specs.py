@@ -19,7 +19,7 @@ STATED: Final = {
         f"| target in the device's own zone | {overlay.LINKS_WANTED} |",
         f"| of these, outbound | {overlay.LINKS_WANTED // 2} |",
         f"| capacity in its own zone | {2 * overlay.LINKS_WANTED} |",
-        f"that are not bound to one | {overlay.LINKS_ACROSS_WANTED} |",
+        f"gateways and the office | {overlay.LINKS_ACROSS_WANTED} |",
         f"| maximum of all links | {limits.LINKS_MAX} |",
         f"| concurrent dials | {limits.DIALS_MAX} |",
         f"| tracked candidates | {limits.DISCOVERED_NAMES_MAX} |",

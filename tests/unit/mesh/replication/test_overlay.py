@@ -147,6 +147,8 @@ def test_undiscovered_peer_is_exempt_after_startup():
     assert not device.has_room(name(99)), "discovery may be late"
     device.run(SETTLE_S + 1)
     assert device.has_room(name(99)), "assumed to be a static peer"
+    device.say(overlay_events.CandidateFound(name(99), "north", is_announced=False))
+    assert device.has_room(name(99)), "also once its address is known"
 
 
 def test_total_links_are_bounded():
