@@ -10,6 +10,8 @@ from contextlib import ExitStack
 from importlib.metadata import version
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,7 +21,7 @@ from mesh.core.kinds import Role
 from mesh.shell.devices.device import open_device
 from mesh.shell.doctor import network
 from mesh.shell.doctor.checks import ExaminedDevice, Severity
-from mesh.shell.doctor.device import BEHIND_S_MAX, check_clock, measure_fsync
+from mesh.shell.doctor.device import BEHIND_S_MAX, check_clock, check_disk, measure_fsync
 from mesh.shell.doctor.network import NetworkSurvey
 from mesh.shell.net.mdns import OwnAddress
 from mesh.shell.service.program import RELEASE_YEAR
@@ -59,8 +61,16 @@ def _emulated() -> tuple[str, str]:
     return "--device", f"udp:{LOOPBACK}:{free_udp_port()}"
 
 
+@pytest.mark.parametrize(("fsync_ms", "severity"), [(10, Severity.GOOD), (40, Severity.REMARK), (80, Severity.BAD)])
+def test_disk_is_judged_by_its_median_fsync(fsync_ms, severity, tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.shell.doctor.device.measure_fsync", lambda directory: [1, fsync_ms, 500])
+    assert check_disk(SimpleNamespace(directory=tmp_path))[-1].severity is severity
+
+
 @pytest.mark.full
-def test_reader_that_joined_is_ready_before_it_ever_ran(bar: Path) -> None:
+def test_reader_that_joined_is_ready_before_it_ever_ran(bar: Path, stack: ExitStack) -> None:
+    on_disk = stack.enter_context(TemporaryDirectory(dir="/var/tmp"))  # In memory, an fsync rounds to 0 ms.
+    bar = shutil.copytree(bar, Path(on_disk, bar.name))
     code, checks, ready = _doctor(bar, *_emulated())
     assert (code, ready) == (0, True), checks
     assert checks["identity"]["facts"]["roles"] == ["reader"]

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from importlib import import_module
 from pathlib import Path
 
 import pytest
+
+from tests.support.processes.fork_server import DISK_SPEED_LIMITS
 
 ABSENT = "tapmesh-no-such-program"
 
@@ -28,6 +31,11 @@ def test_program_that_is_missing_in_continuous_integration_fails_the_test(
     monkeypatch.setenv("TAPMESH_REQUIRE_SYSTEM_TESTS", "1")
     with pytest.raises(pytest.fail.Exception, match=ABSENT):
         require_program(ABSENT)
+
+
+@pytest.mark.parametrize(("module", "limit"), DISK_SPEED_LIMITS)
+def test_limits_that_the_fork_server_lifts_exist(module, limit):
+    assert hasattr(import_module(module), limit)
 
 
 def test_right_that_is_missing_in_continuous_integration_fails_the_test(

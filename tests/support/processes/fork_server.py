@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import gc
 import json
+import math
 import os
 import signal
 import socket
@@ -32,6 +33,12 @@ _DEFERRED_IMPORTS = {
     "reader.cli": ("reader.program.run",),
 }
 """Slow imports that a module's commands make only when they run."""
+DISK_SPEED_LIMITS = (
+    ("mesh.shell.doctor.device", "FSYNC_MS_GOOD"),
+    ("mesh.shell.service.heartbeats", "SLOW_WRITE_S"),
+    ("reader.program.disk_check", "WRITE_MS_MAX"),
+)
+"""Lifted in the children, since a busy machine slows even a write to memory. Tests of these limits simulate a disk."""
 
 
 @cache
@@ -45,6 +52,12 @@ def _import_deferred(module: str) -> None:
     for name in _DEFERRED_IMPORTS[module]:
         if Path(*name.split(".")).with_suffix(".py").exists():  # Releases have other modules.
             import_module(name)
+
+
+def _lift_disk_speed_limits() -> None:
+    for module, limit in DISK_SPEED_LIMITS:
+        if module in sys.modules:
+            setattr(sys.modules[module], limit, math.inf)
 
 
 def serve(requests: socket.socket) -> Callable[[], object]:
@@ -108,4 +121,5 @@ if __name__ == "__main__":
     # A shell's background jobs inherit an ignored SIGINT.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     sys.modules["__main__"].__package__ = None  # As for `python -c`: usage texts name the program by it.
+    _lift_disk_speed_limits()
     _run()
