@@ -77,7 +77,7 @@ class Site:
         response = await self._sites.service.handle(request, self.device.certificate)
         size = len(request.body) + len(response.body)
         self.requests[path] += 1
-        assert self.requests[path] < 200, "the uplink is looping"
+        assert self.requests[path] < 70, "the uplink is looping"
         self.transferred_bytes += size
         self.now += size / self._bytes_per_s
         return self.intercept(request, response)
