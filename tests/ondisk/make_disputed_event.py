@@ -21,7 +21,8 @@ from tests.support.processes.deployment import (
     start_settlement,
     use_database,
 )
-from tests.support.processes.event import Event, wait_until
+from tests.support.processes.event import Event
+from tests.support.processes.programs import eventually
 from tests.support.releases import unpack
 from tests.support.settlement.postgres import postgres
 
@@ -94,10 +95,10 @@ class Night(Event):
         return number
 
     def wait_for_sales(self, sales_minor):
-        wait_until(lambda: self.report("settlement show", "settlement")[0]["sales_minor"] == sales_minor)
+        eventually(lambda: self.report("settlement show", "settlement")[0]["sales_minor"] == sales_minor)
 
     def wait_for_cases(self, device, count):
-        wait_until(lambda: len(self.report("cases list", device)[0]["cases"]) == count)
+        eventually(lambda: len(self.report("cases list", device)[0]["cases"]) == count)
 
 
 def sell(night):
@@ -141,7 +142,7 @@ def resolve_cases(night, numbers):
     side = [branch["spent_minor"] for branch in case["branches"]].index(300) + 1
     assert night.till.tap(f"reissue {case['wristband']} not {side}", "reimbursed-replacement")["balance_minor"] == 4800
     night.publish("cases", "resolve", numbers["unblocked"], "unblock", "--keep", "Bar A")
-    wait_until(lambda: "unblocked" in [case["resolution"] for case in night.report("cases list", "bar-a")[0]["cases"]])
+    eventually(lambda: "unblocked" in [case["resolution"] for case in night.report("cases list", "bar-a")[0]["cases"]])
     night.pay(night.a, "sale 1", "unblocked")
 
 

@@ -15,8 +15,8 @@ from tempfile import TemporaryDirectory
 from urllib.request import urlopen
 
 from tests.support.fiscal.processes import COMPANY, TRIAL
-from tests.support.processes.event import Event, phone_address, wait_until
-from tests.support.processes.programs import Program
+from tests.support.processes.event import Event, phone_address
+from tests.support.processes.programs import Program, eventually
 from tests.support.releases import unpack
 from tests.support.settlement.postgres import postgres
 
@@ -134,8 +134,8 @@ def record(commit, scratch):
         event.wait_until_settled()
         start_fiscal_agent(event, scratch)  # Last: gateways publish only a register's first fiscal mark promptly.
         event.wait_for_bar(lambda status: status["fiscal"]["sent_receipt"] == 7)
-        wait_until(lambda: backend.execute("SELECT count(*) FROM tapmesh_tap") == [(4,)])
-        wait_until(lambda: backend.execute("SELECT count(*) FROM tapmesh_sale") == [(7,)])
+        eventually(lambda: backend.execute("SELECT count(*) FROM tapmesh_tap") == [(4,)])
+        eventually(lambda: backend.execute("SELECT count(*) FROM tapmesh_sale") == [(7,)])
         for name, options in (("fiscal-2.zip", ()), ("fiscal-3.zip", ("--decimal-comma",))):
             event.run("fiscal", "export", directory / name, "--dir", directory / "settlement", *options)
         (directory / "backend.sql").write_text(dump_database(backend), encoding="utf-8")

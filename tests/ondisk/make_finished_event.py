@@ -14,8 +14,8 @@ from tests.ondisk.make_event import save
 from tests.support.office import OfficeBrowser
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, peer_option, port_of, start_gateway
-from tests.support.processes.event import Event, wait_until
-from tests.support.processes.programs import Program, run
+from tests.support.processes.event import Event
+from tests.support.processes.programs import Program, eventually, run
 from tests.support.releases import unpack
 
 CLAIMS = {
@@ -61,7 +61,7 @@ class Festival(Event):
         self.type("close", "closed")
         self.wait_until_settled()
         night = ("night", "--dir", self.directory / "gateway", "--night", str(number))
-        wait_until(lambda: run(TAPMESH, *night, tree=self.tree).returncode == 0)
+        eventually(lambda: run(TAPMESH, *night, tree=self.tree).returncode == 0)
 
     def import_claims(self, numbers, *guests):
         rows = ["Armband;Kontoinhaber;IBAN;BIC;Anschrift;Spende", *(f"{numbers[one]};{CLAIMS[one]}" for one in guests)]
@@ -114,7 +114,7 @@ def record(scratch):
         event.publish("payouts", "run", "--sign")
         event.export("bank")
         event.import_claims(numbers, "cem")
-        wait_until(lambda: event.report("settlement summary", "settlement")[0]["owed_minor"] == 1700)
+        eventually(lambda: event.report("settlement summary", "settlement")[0]["owed_minor"] == 1700)
     printed = {command: json.loads(event.office(*command.split(), "--json")) for command in OFFICE_REPORTS}
     (directory / "office.json").write_text(json.dumps(printed, indent=1) + "\n", encoding="utf-8")
     save(event, "f832ccff-finished", REPORTS)

@@ -26,8 +26,8 @@ from tests.support.processes.deployment import (
     start_settlement,
     use_database,
 )
-from tests.support.processes.event import unpack_event, wait_until
-from tests.support.processes.programs import unwrap
+from tests.support.processes.event import unpack_event
+from tests.support.processes.programs import eventually, unwrap
 from tests.support.releases import assert_includes
 
 BALANCES = [10_000, 5000 - 200, 4000 - 650, 6000 - 3900, 2000 - 300, 3000 - 800 - 1200]
@@ -127,7 +127,7 @@ def test_second_night_continues(event):
 
     changed = {"top_up_cash": -1600, "card_liability": 400 + 1600, "venue_sales": -400}
     expected = {name: amount + changed.get(name, 0) for name, amount in ACCOUNTS.items()}
-    wait_until(lambda: event.report("settlement show", "settlement")[0]["accounts"] == expected)
+    eventually(lambda: event.report("settlement show", "settlement")[0]["accounts"] == expected)
     assert event.report("night --night 1", "gateway")[0]["is_complete"]
     event.run("settlement", "verify", "--dir", event.directory / "settlement")
 

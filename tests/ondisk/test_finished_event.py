@@ -19,7 +19,8 @@ import pytest
 from mesh.core.codec import decode_array
 from tests.ondisk.make_finished_event import Festival
 from tests.support.processes.deployment import Reader
-from tests.support.processes.event import unpack_event, wait_until
+from tests.support.processes.event import unpack_event
+from tests.support.processes.programs import eventually
 from tests.support.releases import assert_includes
 
 pytestmark = pytest.mark.full
@@ -72,7 +73,7 @@ def test_restored_office_exports_the_same_files_and_pays_only_the_late_claim(eve
     (file,) = (tmp_path / "late").iterdir()
     (transfer,) = ET.parse(file).iterfind(".//{*}CdtTrfTxInf")
     assert [transfer.findtext(f".//{{*}}{tag}") for tag in ("IBAN", "InstdAmt")] == ["AT611904300234573201", "17.00"]
-    wait_until(lambda: totals(event) == [1350, 1350 + 1600 + 1700, 2000, 0, 0])
+    eventually(lambda: totals(event) == [1350, 1350 + 1600 + 1700, 2000, 0, 0])
 
 
 def test_keyed_wristband_still_pays_unless_it_was_paid_out(event, tmp_path):
@@ -83,4 +84,4 @@ def test_keyed_wristband_still_pays_unless_it_was_paid_out(event, tmp_path):
     bar.start(*event.network)
     assert bar.tap("sale 2", "cem")["balance_minor"] == 1500
     assert bar.tap("sale 2", "ann")["reason"] == "paid_out"
-    wait_until(lambda: totals(event) == [1550, 1350 + 1600, 2000, 1500, 0])
+    eventually(lambda: totals(event) == [1550, 1350 + 1600, 2000, 1500, 0])

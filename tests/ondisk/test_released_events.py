@@ -13,7 +13,8 @@ from gateway.fiscal.export import check_export
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from mesh.shell.identity.keys import load_identity
 from tests.support.processes.deployment import use_database
-from tests.support.processes.event import phone_address, unpack_event, wait_until
+from tests.support.processes.event import phone_address, unpack_event
+from tests.support.processes.programs import eventually
 from tests.support.releases import assert_includes
 from tests.support.settlement.postgres import postgres
 
@@ -112,8 +113,8 @@ def test_backend_table_keeps_its_rows_and_receives_new_ones(event, require_progr
         assert len(recorded) == 4
         event.open(backend.address())
         event.tap("order beer", "ntag213")
-        wait_until(lambda: backend.execute("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
-        wait_until(lambda: not backend.execute("SELECT 1 FROM tapmesh_tap WHERE venue_id IS NULL"))
+        eventually(lambda: backend.execute("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
+        eventually(lambda: not backend.execute("SELECT 1 FROM tapmesh_tap WHERE venue_id IS NULL"))
         venue_id = load_identity(event.directory / "gateway").root.venue_id.hex()
         with_venue = {row if row[-1] == venue_id else (*row, venue_id) for row in recorded}
         assert with_venue < set(backend.execute("SELECT * FROM tapmesh_tap"))
@@ -128,5 +129,5 @@ def test_backend_keeps_its_itemised_sales_and_receives_new_ones(event, require_p
         assert len(recorded) == 7
         event.open(f"sales+{backend.address()}")
         event.tap("order beer", "ntag213")
-        wait_until(lambda: backend.execute("SELECT count(*) FROM tapmesh_sale") == [(8,)])
+        eventually(lambda: backend.execute("SELECT count(*) FROM tapmesh_sale") == [(8,)])
         assert recorded < set(backend.execute("SELECT s::text FROM tapmesh_sale s"))

@@ -15,8 +15,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import run, run_ok
+from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.releases import EARLY_RELEASES, unpack
 
 DEVICES = {"ledger": ("settlement",), "gateway": ("gateway",), "near": ("reader", "till"), "far": ("reader",)}
@@ -53,12 +52,12 @@ def test_supplements_pass_through_a_released_gateway_and_ledger(tmp_path, releas
         near.tap("topup 9")
         assert near.tap("void topup")["balance_minor"] == 1350
         assert near.request("count 103")["drawer"]["difference_minor"] == 0
-        wait_until(lambda: is_acknowledged(near.directory))
+        eventually(lambda: is_acknowledged(near.directory))
 
         near.program.kill()  # The far bar can get these entries only from the gateway.
         far.start(peer_option(gateway), nfc=False)
         report = ("report", far.directory, "--of", "near", "--json")
-        wait_until(lambda: '"z": 1' in run(TAPMESH, *report).stdout)
+        eventually(lambda: '"z": 1' in run(TAPMESH, *report).stdout)
         day = json.loads(run_ok(TAPMESH, *report).splitlines()[0])
         assert (day["ties_out"], day["drawer"]["rounding_minor"], day["card_top_ups_minor"]) == (True, 2, 2000)
         as_released = ledger_report(tmp_path / "ledger", released)

@@ -12,9 +12,9 @@ from tests.support.backends.gateway import gateway, secret_of
 from tests.support.backends.postgres import SUMS
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import LISTEN
-from tests.support.processes.event import Event, wait_until
+from tests.support.processes.event import Event
 from tests.support.processes.nodes import own_venue
-from tests.support.processes.programs import Program, run
+from tests.support.processes.programs import Program, eventually, run
 from tests.support.settlement.postgres import postgres
 
 pytestmark = pytest.mark.full
@@ -52,7 +52,7 @@ def test_backend_alone_is_warned_of_and_the_documented_remedy_renews_offline_lim
             event.tap(order, "guest")
         event.wait_until_settled()
         assert event.tap("sale 45", "guest") == 2000  # 180.00 spent: beyond the offline ceiling.
-        wait_until(lambda: backend.accounts() == Counter(cash=20_000, sales=18_000))
+        eventually(lambda: backend.accounts() == Counter(cash=20_000, sales=18_000))
         assert "cannot renew" not in doctor("gateway")
 
 
@@ -74,7 +74,7 @@ def test_each_tap_takes_effect_once_through_dead_letters_a_kill_and_a_failover(t
             refused = program.until("refused")["tap"]
             (letter,) = event.report("gateway dead-letters", bar.directory)
             assert letter["tap"] == refused and "no_voids" in letter["reason"]
-            wait_until(lambda: "1 to upload, 1 refused" in event.run("status", bar.directory))
+            eventually(lambda: "1 to upload, 1 refused" in event.run("status", bar.directory))
             warnings = json.loads(event.run("status", bar.directory, "--json"))["warnings"]
             assert "dead_letters" in [warning["code"] for warning in warnings]
         replica.fail_over()

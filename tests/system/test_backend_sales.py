@@ -11,8 +11,7 @@ from tests.support.backends.gateway import gateway, secret_of
 from tests.support.backends.sale_events import VOUCHER
 from tests.support.backends.sales import OTHER_METHODS, options, register, until_delivered
 from tests.support.processes.commands import GATEWAY, TAPMESH
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import Program, run_ok
+from tests.support.processes.programs import Program, eventually, run_ok
 from tests.support.releases import unpack
 from tests.support.settlement.postgres import postgres
 
@@ -62,7 +61,7 @@ def test_upgrade_resends_no_tap_and_a_downgrade_loses_no_sale(register, tmp_path
             register.sell_beers(1)
             with Program(GATEWAY, "run", *options(register), "--upstream", backend.address, tree=release) as program:
                 program.until("told")
-                wait_until(lambda: backend.accounts() == register.expected)
+                eventually(lambda: backend.accounts() == register.expected)
                 until_delivered(program)
             register.sell_beers(1)
             with gateway(register, f"sales+{backend.address}") as program:
@@ -107,7 +106,7 @@ def test_role_that_may_not_create_the_table_gets_taps_and_the_documented_sql(reg
     with gateway(register, f"sales+{server.address('taps')}") as program:
         error = program.first("unreachable")["text"]
         assert SALES.definition in error and "GRANT SELECT, INSERT, UPDATE ON tapmesh_sale" in error
-        wait_until(lambda: server.count_taps() == 4)
+        eventually(lambda: server.count_taps() == 4)
         status = program.request("status", "status")
         assert not status["reached"] and status["remaining"] >= 3
         definition = documented_sql()[1]

@@ -10,8 +10,7 @@ from tests.support.backends.recovery import gateway, shared_server
 from tests.support.backends.sales import options, register, until_delivered
 from tests.support.paths import TREE
 from tests.support.processes.commands import GATEWAY
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import Program
+from tests.support.processes.programs import Program, eventually
 from tests.support.releases import unpack
 
 __all__ = ["register", "shared_server"]
@@ -143,7 +142,7 @@ def test_upgrade_fills_earlier_rows_and_a_released_gateway_can_still_write(serve
         register.sell_beers(1)
         with Program(GATEWAY, "run", *options(register), "--upstream", address, tree=release) as program:
             program.until("told")
-            wait_until(lambda taps=4 * rounds: server.count_taps() == taps)
+            eventually(lambda taps=4 * rounds: server.count_taps() == taps)
             until_delivered(program)
         with gateway_backends.gateway(register, address) as program:
             for _ in ("taps", "sales"):

@@ -33,7 +33,7 @@ from tests.support.backends.sales import register, until_delivered
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Wristband
 from tests.support.network.openapi import check_shop, check_webhook, description
-from tests.support.processes.event import wait_until
+from tests.support.processes.programs import eventually
 from tests.support.settlement.online_shop import Event, Shop
 from tests.support.settlement.shop_api import shop as shop_api
 
@@ -144,7 +144,7 @@ async def test_overloaded_shop_responds_as_described(shop_api, nursery, mock_clo
         first, second = (http.client.HTTPConnection(*listeners[0].socket.getsockname(), DEADLINE_S) for _ in range(2))
         with closing(first), closing(second):
             first.request(method, path, headers=headers)
-            wait_until(lambda: limit.active)
+            eventually(lambda: limit.active)
             second.request(method, path, headers=headers)
             response = second.getresponse()
             return response, response.read()

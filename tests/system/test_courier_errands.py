@@ -10,8 +10,7 @@ from tests.support.couriers.phones import LEDGER, phone, present, until_headline
 from tests.support.network.lan import INTERFACE
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
 from tests.support.processes.deployment import enrol, load_bootstrap_bundle
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import run, run_ok
+from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.processes.readers import clone, enrol_bar, make_venue
 
 __all__ = ["phone"]
@@ -123,7 +122,7 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
     site.walk(page, MAIN)
     until_headline(page, f"GO TO {FOREST}")
     assert "1 blocked wristband" in text(page, "#say")
-    wait_until(lambda: site.backlogs() == [(FOREST, "block")])
+    eventually(lambda: site.backlogs() == [(FOREST, "block")])
     assert site.sell(site.forest, "clone", "sale 11.00") == "green", "the forest does not know yet"
     page.until("![...carried.values()].some((chunk) => chunk.open)")
 
@@ -132,7 +131,7 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
         assert [site.sell(bar, copy, "sale 1.00") for copy in ("original", "clone")] == ["held", "held"], bar.name
     assert "may not have reached" not in text(page, "#remark")
     assert (text(page, "#word"), text(page, "#sum")) == ("ARRIVED", "")
-    wait_until(lambda: site.backlogs() == [])
+    eventually(lambda: site.backlogs() == [])
 
 
 def test_sales_are_not_taken_for_delivered_when_the_phone_changes_network_in_mid_round(site, phone):

@@ -27,8 +27,7 @@ from tests.support.processes.deployment import (
     start_settlement,
     stop,
 )
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import Program, run, run_ok
+from tests.support.processes.programs import Program, eventually, run, run_ok
 from tests.support.releases import unpack
 
 pytestmark = pytest.mark.full
@@ -54,7 +53,7 @@ def settle(bar, order):
         logs = [log for log in live_status(bar.directory)["own"]["logs"] if log["lane"] == "MONEY"]
         return logs and all(log["receipt_seq"] == log["head_seq"] for log in logs)
 
-    wait_until(is_acknowledged)
+    eventually(is_acknowledged)
 
 
 def sales_minor(directory):
@@ -129,16 +128,16 @@ def test_gateway_feeds_every_ledger_until_one_is_revoked_and_the_office_finds_th
     old, new = (stack.enter_context(start_settlement(ledger, *MDNS)) for ledger in ledgers)
     addresses = [service.first("ready")["address"] for service in (old, new)]
     bar.start(*MDNS)
-    wait_until(lambda: len(live_status(bar.directory)["upstreams"]) == 2)
+    eventually(lambda: len(live_status(bar.directory)["upstreams"]) == 2)
     settle(bar, "topup 20")
-    wait_until(lambda: all(ledger_report(ledger)["accounts"]["top_up_cash"] == 2000 for ledger in ledgers))
+    eventually(lambda: all(ledger_report(ledger)["accounts"]["top_up_cash"] == 2000 for ledger in ledgers))
     with pytest.raises(PayoutRefused, match="several ledgers"):
         trio.run(partial(find_ledger, office, HOST, mdns=True))
 
     run_ok(VENUE, "revoke", "Old", "--venue", office)
     run_ok(VENUE, "publish", "--venue", office, "--no-mdns", "--interface", HOST, peer_option(bar.program))
     settle(bar, "sale 4")
-    wait_until(lambda: [one["upstream"] for one in live_status(bar.directory)["upstreams"]] == addresses[1:])
+    eventually(lambda: [one["upstream"] for one in live_status(bar.directory)["upstreams"]] == addresses[1:])
     assert sales_minor(ledgers[1]) == 400
     assert str(trio.run(partial(find_ledger, office, HOST, mdns=True))) == addresses[1]
 

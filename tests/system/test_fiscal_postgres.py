@@ -24,8 +24,7 @@ from tests.support.fiscal.processes import World
 from tests.support.fiscal.simulation import FISH
 from tests.support.processes.commands import SETTLEMENT
 from tests.support.processes.deployment import start_settlement, stop, use_database
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import run_ok, unwrap
+from tests.support.processes.programs import eventually, run_ok, unwrap
 from tests.support.settlement.postgres import postgres, server_programs
 
 
@@ -86,7 +85,7 @@ class Site(World):
         """Follow a new sale to the API, and its acknowledgement back."""
         self.sells(1)
         self.finishes(agent)
-        wait_until(lambda: self.poll_acknowledgements() == self.sold)
+        eventually(lambda: self.poll_acknowledgements() == self.sold)
 
     def sql(self, statement):
         with closing(Session(VenueDatabase(self.address, self.venue.root.venue_id))) as admin:

@@ -19,8 +19,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import run, run_ok
+from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.releases import EARLY_RELEASES, unpack
 
 SELLER = (
@@ -72,7 +71,7 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
         assert new.request("count 5", "report")["total_minor"] == 500
         old.program.kill()
         old.start(peer_option(new.program), nfc=False)
-        wait_until(lambda: new.request("report", "report")["total_minor"] == 1700)
+        eventually(lambda: new.request("report", "report")["total_minor"] == 1700)
         new.request("float 5", "drawer")
         sell(new, 1)
         assert new.request("count 6", "report")["carried"] == {"total_minor": 1200, "absolute_minor": 1200}
@@ -98,7 +97,7 @@ def test_prints_and_seller_details_pass_through_released_devices(tmp_path, relea
         sell(bar, 3)
         assert "SIRET 12345678200010" in printer.print(bar, "print")
         assert "COPY 1" in printer.print(bar, "print")
-        wait_until(lambda: is_acknowledged(bar.directory))
+        eventually(lambda: is_acknowledged(bar.directory))
         report = ledger_report(tmp_path / "settlement", released)
         assert report["balanced"] and not report["set_aside"]
 

@@ -10,8 +10,7 @@ from tests.support.couriers.phones import LEDGER, open_bar, phone, present, unti
 from tests.support.network.lan import INTERFACE
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
 from tests.support.processes.deployment import enrol, ledger_report, load_bootstrap_bundle
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import run, run_ok
+from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.processes.readers import clone, enrol_bar, make_venue, open_all
 from tests.support.settlement.postgres import postgres
 
@@ -67,7 +66,7 @@ class Festival:
     def finish_exchange(self):
         """Wait until the device and the phone have nothing left for each other."""
         ask = "fetch('/carry', { method: 'POST', body: JSON.stringify({ phone, names: [...carried.keys()] }) })"
-        wait_until(lambda: self.page.run(f"{ask}.then(r => r.json()).then(p => !p.want.length && !p.take.length)"))
+        eventually(lambda: self.page.run(f"{ask}.then(r => r.json()).then(p => !p.want.length && !p.take.length)"))
 
     def sell(self, bar, wristband, *before):
         amount = 101 + len(self.sales)
@@ -81,7 +80,7 @@ class Festival:
         assert present(self.near, original, "topup 20.00")["event"] == "green"
         copy = clone(original, self.directory / f"{step}-clone")
         self.sell(self.near, original)
-        wait_until(lambda: is_acknowledged(self.near))
+        eventually(lambda: is_acknowledged(self.near))
         self.visit("main")
         self.visit("far")  # The first visit since the operator's action.
         declined = present(self.far, copy, "sale 5.00")
@@ -103,7 +102,7 @@ class Festival:
         books = ledger_report(self.directory / "settlement")
         assert (books["sales_minor"], books["balanced"]) == (sum(self.sales.values()), True), step
         taps = len(self.near.paid | self.far.paid)
-        wait_until(lambda: self.database.count_taps() >= taps)
+        eventually(lambda: self.database.count_taps() >= taps)
         assert self.database.count_taps() == books["taps"] == taps, step
         rows = self.database.execute("SELECT amount FROM tapmesh_tap WHERE account = 'sales' ORDER BY amount")
         assert [amount for (amount,) in rows] == list(self.sales.values()), step

@@ -23,8 +23,8 @@ from tests.support.processes.deployment import (
     stop,
     use_database,
 )
-from tests.support.processes.event import unpack_event, wait_until
-from tests.support.processes.programs import run, run_ok
+from tests.support.processes.event import unpack_event
+from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.settlement import online_shop as stock
 from tests.support.settlement.postgres import postgres, server_programs
 
@@ -62,7 +62,7 @@ def test_migrated_ledger_gives_the_same_reports_and_continues(event, database_ad
     home, twin = event.directory / "settlement", event.directory / "twin"
     with start_settlement(shutil.copytree(home, twin)) as service:
         service.until("ready")
-        wait_until(lambda: (report := ledger_report(twin))["verified"] == report["entries"])
+        eventually(lambda: (report := ledger_report(twin))["verified"] == report["entries"])
         stop(service)
     use_database(home, database_address)
     assert "settlement migrate" in failure(2, "run", "--dir", home, *LISTEN)
@@ -147,7 +147,7 @@ def test_promotion_of_a_lagging_replica_is_repaired_unattended(event, require_pr
         event.tap("order beer", "ntag213")
         event.wait_until_settled()
         replica.fail_over()
-        wait_until(lambda: ledger_report(home)["sales_minor"] == before + 600)  # Resent without any new sale.
+        eventually(lambda: ledger_report(home)["sales_minor"] == before + 600)  # Resent without any new sale.
         event.tap("order fries", "ntag424")
         event.wait_until_settled()
         assert ledger_report(home)["sales_minor"] == before + 600 + 440
@@ -210,7 +210,7 @@ def test_last_replica_serves_reports_and_backups(event, require_program):
         assert not run(SETTLEMENT, "show", "--dir", home).stderr
         before = reports(home)
         ((position,),) = server.execute("SELECT pg_current_wal_flush_lsn()")
-        wait_until(lambda: replica.execute(f"SELECT pg_last_wal_replay_lsn() >= '{position}'") == [(True,)])
+        eventually(lambda: replica.execute(f"SELECT pg_last_wal_replay_lsn() >= '{position}'") == [(True,)])
         server.stop()
         assert reports(home) == before
         backup = run(SETTLEMENT, "backup", event.directory / "backup", "--dir", home)
@@ -234,7 +234,7 @@ def test_doctor_checks_that_commits_are_durable(home, require_program):
             results.append(diagnosis())
         assert "a synchronous replica is not connected" in results[-1][1]
         with server.replica():
-            wait_until(lambda: server.execute("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'"))
+            eventually(lambda: server.execute("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'"))
             results.append(diagnosis())
     results.append(diagnosis())
     assert [verdict for verdict, _ in results] == ["bad", "remark", "bad", "good", "bad"]

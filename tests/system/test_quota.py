@@ -23,8 +23,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import run_ok
+from tests.support.processes.programs import eventually, run_ok
 from tests.support.releases import unpack
 from tests.support.replication.batches import FILLER
 
@@ -88,6 +87,6 @@ def test_sales_settle_after_a_released_reader_crash_looped(office, tmp_path):
         assert bars[1].tap("sale 6.50", "anna")["balance_minor"] == 1350
         # A stopped device's status counts a tap as safe only once its acknowledgement has come back.
         for directory in (old, new):
-            wait_until(lambda directory=directory: not status_on_disk(directory, 0)["own"]["here_only"]["taps"])
+            eventually(lambda directory=directory: not status_on_disk(directory, 0)["own"]["here_only"]["taps"])
         report = run_ok(SETTLEMENT, "show", "--dir", books)
     assert "Wristbands: 1. Taps: 2." in report and "old is over" in report

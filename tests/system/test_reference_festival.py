@@ -32,8 +32,7 @@ from mesh.views.wristbands.evidence import verify_proof
 from tests.support.couriers.phones import LEDGER, Phone, present, until_headline
 from tests.support.network.lan import INTERFACE, lan
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import run_ok
+from tests.support.processes.programs import eventually, run_ok
 from tests.support.processes.readers import Bar, clone
 
 PRICE_MINOR = 250
@@ -157,7 +156,7 @@ class Evening:
 
     def assert_every_sale_is_settled_once(self):
         assert is_acknowledged(self.far)
-        wait_until(lambda: is_acknowledged(self.bar) and is_acknowledged(self.spare))
+        eventually(lambda: is_acknowledged(self.bar) and is_acknowledged(self.spare))
         file = self.directory.device(DeviceName.SETTLEMENT) / DATABASE_FILE
         with closing(SqliteLedger(file, self.root, read_only=True)) as ledger:
             report = ledger_report(ledger)

@@ -7,7 +7,8 @@ import pytest
 from mesh.core.kinds import Kind
 from mesh.shell.storage.read_only import inspect_directory
 from tests.support.processes.deployment import LISTEN, create_office, enrol
-from tests.support.processes.event import Event, wait_until
+from tests.support.processes.event import Event
+from tests.support.processes.programs import eventually
 from tests.support.releases import EARLY_RELEASES, unpack
 
 WITHOUT_BATCHES = (*EARLY_RELEASES, "ecbf8007")
@@ -60,10 +61,10 @@ class Venue(Event):
             logs = self.status(bar)["own"]["logs"]
             return all(log["receipt_seq"] == log["head_seq"] for log in logs if log["lane"] == "MONEY")
 
-        wait_until(is_settled)
+        eventually(is_settled)
 
     def wait_until_bar_has_everything(self):
-        wait_until(lambda: len({one.request("status", "status")["entries"] for one in (self.bar, self.gateway)}) == 1)
+        eventually(lambda: len({one.request("status", "status")["entries"] for one in (self.bar, self.gateway)}) == 1)
 
 
 @pytest.mark.full
@@ -83,13 +84,13 @@ def test_released_reader_that_joins_late_renews_limits_and_batches_resume_after_
 
         venue.service.kill()  # No online check can pass, so only an acknowledgement allows another 15.00.
         venue.start_bar("other", released)
-        wait_until(lambda: venue.published(Kind.RECEIPT) and "'other'" in venue.format_warning())
+        eventually(lambda: venue.published(Kind.RECEIPT) and "'other'" in venue.format_warning())
         venue.wait_until_bar_has_everything()
         assert venue.tap("sale 15", "guest") == 7000
         venue.bar.kill()
 
         venue.start_bar("other")
-        wait_until(lambda: not venue.format_warning())
+        eventually(lambda: not venue.format_warning())
         individual = venue.published(Kind.RECEIPT)
         venue.start_service()
         venue.wait_until_settled("other")
@@ -100,7 +101,7 @@ def test_released_reader_that_joins_late_renews_limits_and_batches_resume_after_
 
         venue.start_bar("bar", released)  # A downgrade shows with the reader's first log.
         venue.tap("topup 1", "guest")
-        wait_until(lambda: "'bar'" in venue.format_warning() and venue.published(Kind.RECEIPT) > individual)
+        eventually(lambda: "'bar'" in venue.format_warning() and venue.published(Kind.RECEIPT) > individual)
 
 
 @pytest.mark.full

@@ -26,8 +26,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.event import wait_until
-from tests.support.processes.programs import free_tcp_ports, run_ok
+from tests.support.processes.programs import eventually, free_tcp_ports, run_ok
 
 REPLIES = ("amber", "paid", "refused", "drawer", "signed_in", "report", "closed")
 
@@ -139,7 +138,7 @@ def test_each_screen_books_to_its_own_cashier_across_restarts(tmp_path):
         assert anna.sell("order fries") == 400
         report = anna.do("count 73")
         assert report["drawer"]["difference_minor"] == 0
-        wait_until(lambda: is_acknowledged(bar.directory))
+        eventually(lambda: is_acknowledged(bar.directory))
 
     columns = ("top_ups_minor", "paid_out_minor", "credits_minor", "refunds_minor", "minor")
     totals = {name: [total[column] for column in columns] for name, total in report["cashiers"].items()}

@@ -10,8 +10,8 @@ from mesh.entries.sale import Tender
 from tests.support.backends.example_receiver import Bar
 from tests.support.backends.sale_events import VOUCHER, sale_body
 from tests.support.factory import Wristband
-from tests.support.processes.event import wait_until
 from tests.support.processes.nodes import LOOPBACK, own_venue
+from tests.support.processes.programs import eventually
 
 OTHER_METHODS = {PaymentMethod.CASH: b"", PaymentMethod.CARD: b"approved", PaymentMethod.VOUCHER: VOUCHER}
 
@@ -40,7 +40,7 @@ def register(tmp_path):
 
 
 def until_delivered(program):
-    wait_until(lambda: program.request("status", "status")["remaining"] == 0)
+    eventually(lambda: program.request("status", "status")["remaining"] == 0)
 
 
 def options(register):

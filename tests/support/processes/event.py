@@ -55,7 +55,7 @@ class Event(ExitStack):
 
     def wait_for_bar(self, condition):
         """Wait until the bar's status document meets `condition`."""
-        wait_until(lambda: condition(json.loads(self.run("status", self.directory / "bar", "--json"))))
+        eventually(lambda: condition(json.loads(self.run("status", self.directory / "bar", "--json"))))
 
     def wait_until_settled(self):
         """Wait until the bar holds the ledger's acknowledgement of all its money entries."""
@@ -86,6 +86,3 @@ def unpack_event(commit, directory):
 def phone_address(program):
     """Return the address at which a running device serves phones."""
     return program.first("phones")["address"]
-
-
-wait_until = eventually

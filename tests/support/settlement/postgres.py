@@ -26,7 +26,7 @@ from urllib.parse import quote
 import psycopg
 
 from tests.support.processes.daemons import unprivileged
-from tests.support.processes.event import wait_until
+from tests.support.processes.programs import eventually
 
 OWNER: Final = "owner"
 DATABASE: Final = "shop"
@@ -112,7 +112,7 @@ class Server:
         )
         with subprocess.Popen([require_program("pgbouncer"), "--quiet", settings], **self._user) as process:
             try:
-                wait_until(lambda: _accepts_connections(listener))
+                eventually(lambda: _accepts_connections(listener))
                 yield f"{self.address(user)}&port=6432"
             finally:
                 process.terminate()
@@ -156,7 +156,7 @@ class Replica(Server):
     def lag(self) -> None:
         """Catch up with everything committed so far, then stop replicating."""
         ((position,),) = self._primary.execute("SELECT pg_current_wal_flush_lsn()")
-        wait_until(lambda: self.execute(f"SELECT pg_last_wal_receive_lsn() >= '{position}'") == [(True,)])
+        eventually(lambda: self.execute(f"SELECT pg_last_wal_receive_lsn() >= '{position}'") == [(True,)])
         self.stop()
 
     def fail_over(self) -> None:
