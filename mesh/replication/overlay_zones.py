@@ -2,13 +2,14 @@
 
 The election needs no messages. Rendezvous hashing ranks a zone's devices, differently for each other zone, and a device
 is the delegate unless one that is *present* ranks above it. A device is present if it is linked to this one, or if its
-entries arrived lately. So a delegate that fails is replaced, and each part of a split zone elects its own. An idle zone
-has more delegates than it needs, but its links carry nothing.
+entries arrived lately. What "lately" means depends on the other zone: minutes while its entries arrive, and seconds
+once they stop. So a failed delegate is replaced soon, and each part of a split zone elects its own.
 """
 
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -21,11 +22,13 @@ from mesh.replication.overlay_state import DialCandidate
 
 SILENT_AFTER_S: Final = 30.0
 """A device from which no entry has arrived for this long is idle, switched off or cut off."""
+ABSENT_AFTER_S: Final = 900.0
+"""Even an idle device of a large venue writes a heartbeat in this time."""
 ELECTION_S: Final = 10.0
 ELECTION_DELAY_S: Final = 1.5
 """The time from a change to the next election, in which discovery and the dials in the own zone finish."""
-RESIGN_RANK: Final = 3
-"""A former delegate keeps its link until this many devices rank above it, so that pauses in trade change no links."""
+RESIGN_RANK: Final = 2
+"""A former delegate keeps its link until this many devices that rank above it have been present meanwhile."""
 
 
 @lru_cache(maxsize=8192)
@@ -52,7 +55,7 @@ class ZoneOverlay(Overlay):
         if is_due:
             self._election_at = now + ELECTION_S
             zones = sorted(self._by_zone.keys() - {self.zone}, key=lambda zone: _rank(self.node, zone))
-            self._delegated = [zone for zone in zones if not self._is_outranked(zone, by=1)]
+            self._delegated = [zone for zone in zones if self._is_delegate(zone)]
         if isinstance(event, CandidateFound | LinkReady | LinkClosed):
             self._election_at = min(self._election_at, now + ELECTION_DELAY_S)
         effects = super().handle(event, now)
@@ -85,15 +88,21 @@ class ZoneOverlay(Overlay):
                 continue
             parallel = sum(one.zone == link.zone and not (one.bridges or one.leaving) for one in self._links.values())
             is_needless = any(map(self._is_needless, self._involved(link.node, link.candidate)))
-            if is_needless or parallel > LINKS_ACROSS_WANTED or self._is_outranked(link.zone, by=RESIGN_RANK):
+            is_relieved = link.zone not in self._delegated and self._is_outranked(link.zone, link.since, by=RESIGN_RANK)
+            if is_needless or is_relieved or parallel > LINKS_ACROSS_WANTED:
                 self._drop(link_id, ROTATED, effects)
 
-    def _is_outranked(self, zone: str, *, by: int) -> bool:
+    def _is_delegate(self, zone: str) -> bool:
+        silent_since = self.now - SILENT_AFTER_S
+        is_heard = any(self.heard_at.get(node, -math.inf) > silent_since for node in self._by_zone[zone])
+        return not self._is_outranked(zone, self.now - ABSENT_AFTER_S if is_heard else silent_since, by=1)
+
+    def _is_outranked(self, zone: str, since: float, *, by: int) -> bool:
         own = _rank(self.node, zone)
-        above = (node for node in self._present() if _rank(node, zone) < own)
+        above = (node for node in self._present(since) if _rank(node, zone) < own)
         return len(list(islice(above, by))) == by
 
-    def _present(self) -> Iterator[str]:
+    def _present(self, since: float) -> Iterator[str]:
         """Yield the other devices of this zone that take part in the election. Bridges come and go, and do not."""
         local = [link for link in self._links.values() if link.zone == self.zone and link.ready]
         yield from {link.node for link in local if not link.bridges}
@@ -102,5 +111,5 @@ class ZoneOverlay(Overlay):
             linked = self._nodes()
             for node, candidate in self._by_zone.get(self.zone, {}).items():
                 heard_at = max(candidate.found_at, self.heard_at.get(node, candidate.found_at))
-                if node not in linked and not candidate.is_gateway and self.now < heard_at + SILENT_AFTER_S:
+                if node not in linked and not candidate.is_gateway and heard_at > since:
                     yield node
