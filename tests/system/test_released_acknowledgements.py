@@ -100,6 +100,7 @@ def test_released_reader_that_joins_late_renews_limits_and_batches_resume_after_
         venue.bar.kill()
 
         venue.start_bar("bar", released)  # A downgrade shows with the reader's first log.
+        venue.wait_until_bar_has_everything()
         venue.tap("topup 1", "guest")
         eventually(lambda: "'bar'" in venue.format_warning() and venue.published(Kind.RECEIPT) > individual)
 
