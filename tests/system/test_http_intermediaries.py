@@ -17,6 +17,7 @@ from gateway.upstreams.addresses import parse_upstreams
 from gateway.upstreams.settlement import NotSettlementService, SettlementClient, UpstreamUnavailable, parse_upstream
 from mesh.limits import SHOP_CONNECTIONS_MAX
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.service.status_socket import connect_status
 from mesh.web.http import Request, Response
 from mesh.web.server import serve_client
 from tests.support.backends.example_receiver import reserved_port
@@ -24,9 +25,10 @@ from tests.support.backends.webhook import venue_config, write_certificate
 from tests.support.deadline import DEADLINE_S
 from tests.support.network.proxy import environment
 from tests.support.processes.daemons import Daemon
-from tests.support.processes.deployment import start_settlement
+from tests.support.processes.deployment import Reader, create_office, enrol, start_settlement, use_database
 from tests.support.processes.programs import eventually
 from tests.support.settlement.online_shop import Shop
+from tests.support.settlement.postgres import postgres
 from tests.support.settlement.service import batches_of, connected, night, send_all, world
 
 __all__ = ["environment", "world"]
@@ -93,6 +95,29 @@ async def test_settlement_over_mutual_tls_through_a_proxy(world, tinyproxy, use_
         identity = load_identity(world.directory / "gateway")
         with pytest.raises(NotSettlementService, match="revoked"):
             await SettlementClient(identity, parse_upstream(address), is_revoked=lambda serial: True).heads()
+
+
+@pytest.mark.full
+def test_sites_behind_a_proxy_converge_through_a_failover(tmp_path, tinyproxy, use_proxy, require_program):
+    office, (proxy, log) = create_office(tmp_path / "office"), tinyproxy
+    use_proxy(f"http://ana:hunter-2@{proxy}")
+
+    def digest(bar):
+        with connect_status(bar.directory, DEADLINE_S) as program:
+            return program.request()["held"]["digest"]
+
+    with postgres(require_program) as server, server.replica() as replica, ExitStack() as stack:
+        use_database(home := enrol(office, "ledger", "settlement"), server.address())
+        address = stack.enter_context(start_settlement(home)).until("ready")["address"]
+        east, west = bars = [Reader(enrol(office, name, "reader"), stack) for name in ("East", "West")]
+        for bar in bars:
+            bar.start(f"--upstream={address}", nfc=False)
+        eventually(lambda: digest(east) == digest(west))
+        for fault, bar in ((replica.lag, east), (replica.fail_over, west)):
+            fault()
+            bar.request("float 100")
+            eventually(lambda: digest(east) == digest(west))
+    assert log.read_text(encoding="utf-8").count(f"CONNECT {address.removeprefix('https://')} ") >= len(bars)
 
 
 @pytest.mark.parametrize("url", ["http://ana:wrong@{proxy}", "http://{nobody}", "socks5://{proxy}"])
