@@ -116,6 +116,8 @@ class HttpClient:
         finally:
             self._stream = exchange.stream
             self._has_reached_server |= exchange.is_sent
+            if exchange.has_tunnel and not exchange.is_sent:
+                await self.close()  # A tunnel whose handshake failed would occupy httpcore's pool for good.
 
     async def close(self) -> None:
         """Close the connection. A later request opens a new one."""
