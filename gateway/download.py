@@ -17,7 +17,7 @@ from typing import Final
 
 from gateway.download_api import RANGES_PER_DOWNLOAD_MAX, SMALL_ENTRY_BYTES, DownloadRequest, LogChange, WantedRange
 from mesh.core.entry import Position
-from mesh.limits import BATCH_BYTES_MAX, LOCATOR_IDS_MAX, UPSTREAM_POLL_S
+from mesh.limits import BATCH_BYTES_MAX, BRANCHES_PER_LOG_MAX, LOCATOR_IDS_MAX, UPSTREAM_POLL_S
 from mesh.replication.node import Node
 from mesh.replication.priority import LIVE_ENTRIES_MAX, Priority, priority_of, transfer_rank
 
@@ -132,6 +132,10 @@ class DownloadPlanner:
         missing = [head for head in wanted.transfers if self._lacks(wanted.change, head)]
         if not missing:
             del self._wanted[wanted.change.log_id]
+        log = self._frontier.logs.get(wanted.change.log_id)
+        if log is not None and len(log.branches) >= BRANCHES_PER_LOG_MAX:
+            # Only a transfer shows whether a head extends a stored branch, or is one too many.
+            missing = [head for head in missing if not wanted.transfers[head].attempts]
         return [head for head in missing if self._node.would_store(wanted.change.log_id, head)]
 
     def _range(self, wanted: _WantedLog, head: Position) -> WantedRange:
