@@ -17,6 +17,8 @@ from gateway.upstreams.address_cache import LedgerAddressCache
 from gateway.upstreams.addresses import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY
 from gateway.upstreams.discovery import discover_ledgers
 from gateway.upstreams.settlement import SettlementAddress, parse_upstream
+from mesh.core.kinds import Role
+from mesh.core.ledger_address import LEDGER_PORT
 from mesh.entries.health import Fault, FaultCode
 from mesh.shell.service.program import Program
 from mesh.shell.system.alerts import Alert
@@ -94,10 +96,17 @@ class LedgerSearch:
         )
 
     def _addresses_to_retry(self) -> list[SettlementAddress]:
-        """Return the saved addresses of the services that this gateway does not reach."""
+        """Return likely addresses of the services that this gateway does not reach: saved ones, and those of peers."""
         senders, revoked = self._upstreams.senders, self._device.trust.revocations
         reached = {self._upstreams.serial_at(address) for address, sender in senders.items() if sender.reached}
-        return [known for known, one in self._cache.serials.items() if one not in reached and one not in revoked]
+        of_peers = {
+            SettlementAddress(address.host, LEDGER_PORT): device.serial
+            for device in self._device.devices.all()
+            if Role.SETTLEMENT in device.roles and device.serial not in reached
+            for address in self._program.network.addresses_of(device.node)
+        }
+        likely = of_peers | self._cache.serials
+        return [known for known, one in likely.items() if one not in reached and one not in revoked]
 
     async def _on_verified(self, address: SettlementAddress, serial: int) -> None:
         async with self._changing:

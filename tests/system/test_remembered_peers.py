@@ -13,7 +13,7 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.inbound import DEFAULT_PORTS
 from mesh.shell.net.peer_cache import PeerCache
 from mesh.shell.net.routes import dialable_addresses
-from tests.support.processes.commands import NODE, VENUE
+from tests.support.processes.commands import GATEWAY, NODE, VENUE
 from tests.support.processes.deployment import create_office, enrol, peer_option
 from tests.support.processes.nodes import (
     LOOPBACK,
@@ -77,6 +77,15 @@ def test_bars_meet_through_a_hub_and_again_after_a_power_cut_with_new_addresses(
     stop([a, b])
 
 
+def test_gateway_finds_the_ledger_that_its_peer_runs(tmp_path, hosts, programs):
+    office = create_office(tmp_path / "event")
+    laptop, spare = enrol(office, "laptop", "gateway", "settlement"), enrol(office, "spare", "gateway")
+    programs.enter_context(hosts[0].program(GATEWAY, "run", "--dir", laptop, "--json")).until("ready")
+    peer = f"--peer={hosts[0].address}:{DEFAULT_PORTS[0]}"
+    gateway = programs.enter_context(hosts[1].program(GATEWAY, "run", "--dir", spare, "--json", peer))
+    assert gateway.until("ledger")["address"].endswith(":7443")
+
+
 def test_swapped_addresses_are_corrected_without_a_warning(hosts, bars, start):
     for host in hosts:
         host.lose_ipv6()
@@ -126,7 +135,8 @@ def test_office_publishes_to_every_device_that_its_one_peer_knows(tmp_path, prog
 
     hub = run_node("hub", *map(run_node, names))
     until_linked(hub, *names)
-    assert "NOT REACHED" not in run_ok(VENUE, "publish", "--venue", office, peer_option(hub), *LOOPBACK)
+    printed = run_ok(VENUE, "publish", "--venue", office, peer_option(hub), *LOOPBACK)
+    assert "NOT REACHED" not in printed and "not in the venue configuration" not in printed
     assert PeerCache(load_identity(office / "manager")).port == 0
 
 

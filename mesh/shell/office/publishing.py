@@ -49,6 +49,7 @@ class PublishingRound:
         """Entries of other devices, such as those loaded from a disk, that no peer has confirmed."""
         self.discovered: dict[str, PeerFound] = {}
         """The latest announcement of each node."""
+        self._remembered: dict[str, PeerFound] = {}
         self._network = network
         self._device = device
         self._retired = retired
@@ -78,9 +79,9 @@ class PublishingRound:
     def _add_remembered(self) -> None:
         """Let saved and shared addresses stand in for announcements. Each device that is visited shares more."""
         for node in (device.node for device in self._expected()) if self._lacks_multicast else ():
-            if node not in self.discovered and (addresses := self._network.addresses_of(node)):
+            if node not in self._remembered and (addresses := self._network.addresses_of(node)):
                 hosts = tuple(address.host for address in addresses if address.port == addresses[0].port)
-                self.discovered[node] = PeerFound(node, hosts, addresses[0].port, "", node)
+                self._remembered[node] = PeerFound(node, hosts, addresses[0].port, "", node)
 
     async def _hand_over(self) -> None:
         """Stay until one peer has caught up, or none makes progress. The office may have the only copy of a sale."""
@@ -123,7 +124,8 @@ class PublishingRound:
         known = {device.node for device in self._device.devices.all()}
         unknown = [node for node in self.discovered if node not in known][:DIALS_MAX]
         nodes = [*(device.node for device in self._expected()), *unknown]
-        return [self.discovered[node] for node in nodes if node in self.discovered and not self._is_current(node)]
+        found = self._remembered | self.discovered
+        return [found[node] for node in nodes if node in found and not self._is_current(node)]
 
     def _is_current(self, node: str) -> bool:
         """A device that confirmed before another office's edit arrived, or a key was repaired, is visited again."""
