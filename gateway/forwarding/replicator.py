@@ -7,7 +7,7 @@ between the uploads of a backlog. With a service that is too old to list changes
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -22,6 +22,7 @@ from mesh.errors import PeerError
 from mesh.limits import ACK_BATCH_LOGS_MAX, UPSTREAM_POLL_S
 
 _ACK_BYTES: Final = 700
+_REVOKED: Final = "this device was revoked, and forwards nothing. Hand in its entries with 'tapmesh device load'"
 
 
 @dataclass(eq=False, kw_only=True)
@@ -31,6 +32,8 @@ class Replicator(Sender):
     downloader: Downloader
     relays_statements: bool = True
     """False for the office, which leaves acknowledgements and online check responses to the gateways."""
+    is_revoked: Callable[[], bool] = field(default=lambda: False)
+    """Returns True once this device has its own revocation."""
     statements: StatementSchedule = field(init=False)
     _unsent: dict[tuple[bytes, int], LocalHead] = field(default_factory=dict)
     _version: int = 0
@@ -48,6 +51,8 @@ class Replicator(Sender):
         return max(0.0, await super().run_round() - self._busy_s)
 
     async def _synchronise(self) -> None:
+        if self.is_revoked():
+            raise PeerError(_REVOKED)
         await super()._synchronise()
         started = self.now()
         while self.now() - started < UPSTREAM_POLL_S and await self.downloader.download(self._on_downloaded):

@@ -150,6 +150,7 @@ async def open_sender(
         is_acknowledgement_log=logs.is_acknowledgement_log,
         has_postings=device.views.closes.has_postings,
         downloader=Downloader(device.node, device.root, client, logs.store, trio.current_time, metered=metered),
+        is_revoked=lambda: device.is_revoked,
     )
 
     def alerts() -> Iterator[Alert]:

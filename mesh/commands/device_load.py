@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -123,7 +124,7 @@ def _cutoff_advice(result: LoadResult, venue: Path | None) -> Iterator[str]:
         yield f"{device.name!r} is revoked, and has {format_entries(count, 'untrusted')} after its cutoff."
         if venue is None:
             yield "  Load the same source at the office: peers accept only a limited amount of untrusted entries."
-        command = f"tapmesh {' '.join(words)}" if venue is None else office_command(venue, *words)
+        command = f"tapmesh {shlex.join(words)}" if venue is None else office_command(venue, *words)
         yield "  If it was stolen, see 'tapmesh venue revoke --help' to choose a cutoff before the theft."
         yield f"  Otherwise make them count, at the office: {command}"
 

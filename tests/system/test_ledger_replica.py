@@ -1,5 +1,6 @@
 """Sites and an office that share only the ledger."""
 
+import json
 import shutil
 from contextlib import ExitStack, closing
 
@@ -69,7 +70,8 @@ def test_remote_office_publishes_and_fetches_through_the_ledger(tmp_path):
         assert till.tap("topup 43")["event"] == "green"
         eventually(lambda: status(bar.directory)["upstreams"][0]["omitted"] > 1)
         assert "sales are not downloaded" in run_ok(TAPMESH, "status", bar.directory)
-        assert "observer_metered" in run(TAPMESH, "night", bar.directory, "--json").stdout
+        problems = json.loads(run(TAPMESH, "night", bar.directory, "--json").stdout)["problems"]
+        assert problems[0]["code"] == "observer_metered"
         assert "the uplink is metered" in unwrap(run(TAPMESH, "doctor", "--no-network", "--dir", bar.directory).stdout)
 
         run_ok(TAPMESH, "venue", "revoke", "Bar", *venue, "--yes")
@@ -77,6 +79,7 @@ def test_remote_office_publishes_and_fetches_through_the_ledger(tmp_path):
         assert "Published to the ledger only" in published and "NOT REACHED: 1 of 1 devices" in published
         till.program.first("revoked")
         bar.program.first("revoked")
+        eventually(lambda: "forwards nothing" in status(bar.directory)["upstreams"][0]["trouble"])
         assert "43.00" in run(TAPMESH, "night", office / "manager").stdout
 
         run_ok(TAPMESH, "venue", "edit", *venue, "--ledger", address)

@@ -28,6 +28,7 @@ from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
 from mesh.ports import Uplink, UpstreamHealth
 from mesh.replication import events
+from mesh.replication.node import WRONG_ZONE
 from mesh.shell.devices import notices
 from mesh.shell.devices.faults import Faults
 from mesh.shell.devices.history import OwnHistory, note_missing_store
@@ -192,7 +193,7 @@ class Device(Host):
             return self.views.fold(run, genesis, self.node.untrusted_from.get(run.log_id))
 
     def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
-        if link in self._connected_peers:
+        if link in self._connected_peers and WRONG_ZONE not in reason:  # A refusal brings no updates.
             self.neighbours.on_link_ended(self._connected_peers[link][0], trio.current_time(), has_failed=has_failed)
         return super().link_ended(link, reason, has_failed=has_failed)
 

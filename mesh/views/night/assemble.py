@@ -140,5 +140,7 @@ def _remedies(holdings: Holdings, local: LocalState | None) -> Remedies:
     return Remedies(views.devices.all(), former, holdings.certificate.name, "" if local is None else local.directory)
 
 
-def _worst_first(problem: Problem) -> tuple[bool, int, str]:
-    return problem.severity is not Severity.BLOCKING, -abs(problem.amount_minor or 0), problem.subject
+def _worst_first(problem: Problem) -> tuple[bool, bool, int, str]:
+    """A metered uplink leads, because it makes healthy bars at other sites look silent."""
+    is_metered = problem.code == "observer_metered"
+    return not is_metered, problem.severity is not Severity.BLOCKING, -abs(problem.amount_minor or 0), problem.subject

@@ -84,7 +84,7 @@ def _observer_problem(
         remedy = "Start it, or get this report from a running gateway."
     elif any(upstream.get("omitted") for upstream in live.get("upstreams") or ()):
         code, text = "observer_metered", f"{own.name} has a metered uplink, so this report lacks other sites' sales."
-        remedy = "Get this report from the ledger or the office."
+        remedy = "Get this report from the ledger or the office before you act on anything about other sites."
     elif _is_cut_off(own, live, others) and not (is_complete and _was_just_connected(live, last_ms, wording)):
         code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
         remedy = "Check its network, or get this report from another device. The bars may still be selling."
