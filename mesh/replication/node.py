@@ -75,7 +75,7 @@ class TooManyWants(PeerError):
 
 
 class MisdirectedRevocation(PeerError):
-    """The peer's revocation notice concerns another device."""
+    """The peer's revocation notice concerns a third device."""
 
 
 class Node:
@@ -304,6 +304,7 @@ class Node:
         link_id, peer = event.link, event.peer
         self._links[link_id] = PeerState(peer, Session(self._root.venue_id, is_extended=event.is_extended), now, now)
         self._timer_at = min(self._timer_at, now + KEEPALIVE_S)
+        self._send_revocation(link_id, self._identity, effects)
         if peer.serial in self.revocations:
             self._refuse_revoked(link_id, effects)
         elif not self._adopts_zone_of(peer):
@@ -332,18 +333,24 @@ class Node:
         ]
         for link_id in sorted(revoked_links):
             self._refuse_revoked(link_id, effects)
+        for link_id in self._links:
+            self._send_revocation(link_id, self._identity, effects)
 
     def _refuse_revoked(self, link_id: int, effects: list[Effect]) -> None:
-        link = self._links[link_id]
-        if link.session.is_extended:
-            notice = messages.RevocationNotice(self.revocations.holding(link.peer.serial)[0].body)
-            effects.append(Send(link_id, messages.encode_message(notice)))
-        self._drop(link_id, link.peer.name + REVOKED_SUFFIX, effects)
+        peer = self._links[link_id].peer
+        self._send_revocation(link_id, peer, effects)
+        self._drop(link_id, peer.name + REVOKED_SUFFIX, effects)
 
-    def _on_revocation_notice(self, body: bytes, effects: list[Effect]) -> None:
+    def _send_revocation(self, link_id: int, device: DeviceCertificate, effects: list[Effect]) -> None:
+        """Prove that one end of a link is revoked, if it is. A revoked gateway may be its site's only source."""
+        if device.serial in self.revocations and self._links[link_id].session.is_extended:
+            notice = messages.RevocationNotice(self.revocations.holding(device.serial)[0].body)
+            effects.append(Send(link_id, messages.encode_message(notice)))
+
+    def _on_revocation_notice(self, peer: DeviceCertificate, body: bytes, effects: list[Effect]) -> None:
         statement = parse_revocation(body, self._root)
-        if statement.serial != self._identity.serial:
-            raise MisdirectedRevocation("a revocation notice must concern its receiver")
+        if statement.serial not in {self._identity.serial, peer.serial}:
+            raise MisdirectedRevocation("a revocation notice must concern its sender or its receiver")
         self._ingester.revoke(statement, effects)
 
     def _forget(self, link_id: int) -> None:
@@ -409,7 +416,7 @@ class Node:
             case messages.Contacts(contacts):
                 effects.append(events.ContactsReceived(link_id, contacts))
             case messages.RevocationNotice(body):
-                self._on_revocation_notice(body, effects)
+                self._on_revocation_notice(link.peer, body, effects)
             case messages.Bye(reason):
                 self._forget(link_id)
                 effects.append(events.Close(link_id, PEER_SAID + printable(reason), blame_peer=False))

@@ -30,6 +30,17 @@ def test_refused_device_learns_even_the_largest_revocation(is_open):
     assert events.Revoked(statement) in [effect for message in sent for effect in lost.hears(1, message)]
 
 
+@pytest.mark.parametrize("is_open", [False, True])
+def test_revoked_device_tells_peers_that_have_no_other_source(is_open):
+    statement = parse_revocation(VENUE.revocation(RELAY), VENUE.root)
+    bar, gateway = extended(SELF, RELAY), OneNode(RELAY)
+    steps = [events.RevocationImported(statement), events.LinkUp(1, SELF.certificate, is_extended=True)]
+    for effect in [effect for step in (reversed(steps) if is_open else steps) for effect in gateway.does(step)]:
+        if isinstance(effect, SentMessage):
+            bar.hears(1, effect.message)
+    assert RELAY.certificate.serial in bar.node.revocations and not bar.node.links
+
+
 @pytest.mark.parametrize(
     "body", [b"", Venue("Elsewhere").revocation(SELF), VENUE.revocation(OTHER)], ids=["empty", "forged", "misdirected"]
 )
