@@ -21,6 +21,8 @@ from mesh.shell.devices.key_distribution import distribute_missing_keys
 
 _UNFINISHED: Final = "the sync has not finished"
 _RETRY_S: Final = 5.0
+_OVERDUE_S: Final = 15.0
+"""The time that gateways get to publish an acknowledgement, before the office does."""
 
 
 class OfficeUplink:
@@ -33,6 +35,10 @@ class OfficeUplink:
         self._replicator: Replicator | None = None
         self._waiters: list[trio.Event] = []
         self._wake = trio.Event()
+        self._unsettled: dict[bytes, int] = {}
+        """The heads that were new and unacknowledged at the last review."""
+        self._reviewed: dict[bytes, int] = {}
+        self._review_at = 0.0
 
     @property
     def is_connected(self) -> bool:
@@ -76,6 +82,8 @@ class OfficeUplink:
                 await self._catch_up(replicator)
                 if waiting:
                     await self._follow_up(replicator, client)
+                elif device.node.links and trio.current_time() >= self._review_at:
+                    await self._acknowledge_overdue(downloader, client)
                 self.problem = self._find_problem(replicator)
             except PeerError as error:
                 self.problem = str(error)
@@ -109,21 +117,31 @@ class OfficeUplink:
         await distribute_missing_keys(self._device)
         if replicator.counters.stored and not self._device.node.links:
             replicator.counters.stored = 0
-            unsettled = self._unsettled_logs(replicator.downloader)
-            for start in range(0, len(unsettled), ACK_BATCH_LOGS_MAX):
-                if batch := await client.acknowledgement_batch(unsettled[start : start + ACK_BATCH_LOGS_MAX]):
-                    verify_acknowledgement_batch(batch, self._device.root)
-                    await self._logs.publish_batch(batch)
+            await self._acknowledge(list(self._unsettled_heads(replicator.downloader)), client)
         await self._catch_up(replicator)
 
-    def _unsettled_logs(self, downloader: Downloader) -> list[bytes]:
+    async def _acknowledge_overdue(self, downloader: Downloader, client: SettlementClient) -> None:
+        """Stand in for the gateways while the office is the bars' only path to the ledger. Each head is tried once."""
+        is_settled = self._device.views.receipts.covers
+        await self._acknowledge([log for log, seq in self._unsettled.items() if not is_settled(log, seq)], client)
+        heads = self._unsettled_heads(downloader)
+        self._unsettled = {log_id: seq for log_id, seq in heads.items() if self._reviewed.get(log_id) != seq}
+        self._reviewed, self._review_at = heads, trio.current_time() + _OVERDUE_S
+
+    async def _acknowledge(self, log_ids: list[bytes], client: SettlementClient) -> None:
+        for start in range(0, len(log_ids), ACK_BATCH_LOGS_MAX):
+            if batch := await client.acknowledgement_batch(log_ids[start : start + ACK_BATCH_LOGS_MAX]):
+                verify_acknowledgement_batch(batch, self._device.root)
+                await self._logs.publish_batch(batch)
+
+    def _unsettled_heads(self, downloader: Downloader) -> dict[bytes, int]:
         views = self._device.views
-        return [
-            log_id
+        return {
+            log_id: max(log.heads).seq
             for log_id, log in downloader.logs.items()
             if (self._logs.lane(log_id) is Lane.MONEY or views.closes.has_postings(log_id))
             and not views.receipts.covers(log_id, max(log.heads).seq)
-        ]
+        }
 
     def _find_problem(self, replicator: Replicator) -> str:
         """Other devices' quarantined logs are not awaited, because the ledger may refuse them for good."""

@@ -18,7 +18,8 @@ import trio
 from gateway.forwarding.office_uplink import OfficeUplink, run_office_uplink
 from gateway.office.confirmations import ListConfirmations, list_versions
 from gateway.office.progress import describe_failure
-from mesh.core.kinds import SELLING, Lane, Role
+from mesh.core.kinds import SELLING, Role
+from mesh.core.log_flags import is_decision_log
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.net.network import Network, NetworkSettings
@@ -207,5 +208,5 @@ class BackgroundSync:
 
 def _own_heads(device: Device) -> object:
     logs = device.node.frontier.logs
-    own = (log_id for log_id in device.own_logs if log_id in logs and logs[log_id].genesis.lane is Lane.CONTROL)
+    own = (log_id for log_id in device.own_logs if log_id in logs and is_decision_log(logs[log_id].genesis))
     return {log_id: logs[log_id].heads() for log_id in own}

@@ -61,7 +61,9 @@ class Publication:
     @property
     def summary(self) -> str:
         if self.reached == [THE_LEDGER]:
-            return "Published to the ledger only. Devices with an uplink download the changes and pass them on."
+            return (
+                "Published to the ledger only. Upgraded devices with an uplink download the changes and pass them on."
+            )
         return f"Published to {_format_names(self.reached)}. Devices pass the changes on to each other."
 
     async def run(self, program: Program) -> None:

@@ -15,6 +15,7 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
+from mesh.core.log_flags import is_acknowledgement_log
 from mesh.limits import BATCH_ENTRIES_MAX, DIALS_MAX
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
 from mesh.replication.progress import PeerProgress
@@ -134,7 +135,8 @@ class PublishingRound:
     def _version(self) -> object:
         """Identify what there is to publish: the venue configuration and the manager's own entries."""
         logs = self._device.node.frontier.logs
-        heads = {log_id: logs[log_id].heads() for log_id in self._device.own_logs if log_id in logs}
+        own = (logs[log_id] for log_id in self._device.own_logs if log_id in logs)
+        heads = {log.log_id: log.heads() for log in own if not is_acknowledgement_log(log.genesis)}
         document = self._device.venue.document()
         return None if document is None else document.digest, heads
 
