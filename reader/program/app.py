@@ -92,7 +92,13 @@ async def serve(
 ) -> None:
     """Process orders and taps until the reader is told to quit, then log the shutdown."""
     device, is_online = program.device, partial(_is_online, program)
-    venue = VenueViews(device.views, partial(author_name, device), device.surroundings.monotonic_us, is_online)
+    venue = VenueViews(
+        device.views,
+        partial(author_name, device),
+        device.surroundings.monotonic_us,
+        is_online,
+        is_metered=program.options.metered,
+    )
     device.heard = venue.on_batch_received
     await device.with_pen(lambda writer: writer.flag_money_logs(LogFlag.RECORDS_PRINTS))
     await resume_night(device)

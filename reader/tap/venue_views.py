@@ -46,12 +46,15 @@ class VenueViews:
         name_of: Callable[[bytes], str],
         now_us: Callable[[], int] = lambda: 0,
         has_peers: Callable[[], bool] = lambda: True,
+        *,
+        is_metered: bool = False,
     ) -> None:
         """`now_us` is a monotonic clock. `has_peers` tells whether an online check could be sent now."""
         self._views = views
         self.name_of = name_of
         self._now_us = now_us
         self._has_peers = has_peers
+        self._is_metered = is_metered
         self._velocity = VelocityTracker()
         self._checks = OnlineCheckTracker()
         self._document: VenueConfig | None = None
@@ -120,6 +123,7 @@ class VenueViews:
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             unsettled_top_ups=partial(unsettled_top_ups, cards, card, is_settled),
+            omits_sales=self._is_metered,
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)

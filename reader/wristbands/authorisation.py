@@ -427,15 +427,18 @@ def _check_offline_limits(
 
 
 def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
-    """Require an approval to move more than the ceiling, because the old wristband may have spent it elsewhere."""
+    """Require an approval to move more than the ceiling, because the old wristband may have spent it elsewhere.
+
+    A metered till never learns of such sales, so it asks for any amount while it is online.
+    """
     if (old := decode_record(tap.about).card) == presented.card:
         return None
     if presented.settlement.has_other_history:
         advice = _("Use a new wristband instead: this one shows more than its account has.")
         return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
-    if tap.amount_minor <= terms.limits.ceiling_minor:
-        return None
     settlement, response = presented.replaced, presented.replaced.response
+    if tap.amount_minor <= terms.limits.ceiling_minor and not (settlement.omits_sales and settlement.is_reachable):
+        return None
     if response is None:
         return _require_online_check(tap, settlement, CheckRequest(old, record_hash(tap.about), Limit.CEILING))
     if response.verdict in {CheckVerdict.HELD, CheckVerdict.NOT_COUNTED}:

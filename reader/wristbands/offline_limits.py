@@ -78,6 +78,8 @@ class SettlementStatus:
     """The `attempt` for a new request."""
     unsettled_top_ups: Callable[[], int | None] = field(default=lambda: None, compare=False, repr=False)
     """Looks up the account's unsettled top-ups less its unsettled voids, which only payouts and voids need."""
+    omits_sales: bool = False
+    """True if this device is behind a metered uplink, so that `account_minor` lacks other sites' sales."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""

@@ -6,12 +6,14 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from gateway.forwarding import office_uplink
+from mesh.shell.net.network import Endpoint
 from mesh.shell.service.status_socket import connect_status
 from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
-from tests.support.office import OfficeBrowser
+from tests.support.office import OfficeBrowser, running_office
 from tests.support.processes.commands import READER, SETTLEMENT, TAPMESH, WRISTBAND
-from tests.support.processes.deployment import Reader, create_office, enrol, start_settlement
+from tests.support.processes.deployment import HOST, Reader, create_office, enrol, port_of, start_settlement
 from tests.support.processes.programs import Program, eventually, run, run_ok, unwrap
 
 pytestmark = pytest.mark.full
@@ -22,6 +24,11 @@ NFC_PORT = "20400"
 def status(directory):
     with connect_status(directory, DEADLINE_S) as program:
         return program.request()
+
+
+def is_settled(reader):
+    logs = [log for log in status(reader.directory)["own"]["logs"] if log["lane"] == "MONEY"]
+    return logs and all(log["receipt_seq"] == log["head_seq"] for log in logs)
 
 
 def test_sites_that_share_only_the_ledger_decline_each_others_clones(tmp_path, place):
@@ -91,3 +98,33 @@ def test_remote_office_publishes_and_fetches_through_the_ledger(tmp_path):
         service.kill()
         failed = run(TAPMESH, "venue", "publish", *venue, *FAR_AWAY)
         assert failed.returncode and "Not synced with the ledger" in failed.stdout and "Published" not in failed.stdout
+
+
+def test_office_settles_for_a_bar_while_no_gateway_runs(tmp_path, monkeypatch):
+    monkeypatch.setattr(office_uplink, "_OVERDUE_S", 0.0)
+    office = create_office(tmp_path / "office")
+    with ExitStack() as stack:
+        service = stack.enter_context(start_settlement(enrol(office, "ledger", "settlement")))
+        bar = Reader(enrol(office, "Bar", "reader"), stack)
+        run_ok(TAPMESH, "venue", "edit", "--venue", office, "--ledger", service.until("ready")["address"])
+        stack.enter_context(running_office(office, [Endpoint(HOST, port_of(bar.start(nfc=False)))]))
+        bar.request("float 100")
+        eventually(lambda: is_settled(bar))
+
+
+def test_metered_till_does_not_reissue_what_was_spent_at_another_site(tmp_path):
+    office = create_office(tmp_path / "office")
+    with ExitStack() as stack:
+        service = stack.enter_context(start_settlement(enrol(office, "ledger", "settlement")))
+        till, bar = (Reader(enrol(office, name, "reader", "till"), stack) for name in ("Till", "Bar"))
+        upstream = f"--upstream={service.until('ready')['address']}"
+        till.start(upstream, "--metered")
+        bar.start(upstream)
+        run_ok(WRISTBAND, "new", tmp_path / "band")
+        lost = till.tap("topup 50")["card"]
+        assert bar.tap("sale 40")["event"] == "green"
+        eventually(lambda: is_settled(till) and is_settled(bar))
+        (tmp_path / "band").unlink()
+        run_ok(WRISTBAND, "new", tmp_path / "band")
+        outcome = till.tap(f"reissue {lost}")
+        assert (outcome["event"], outcome["reason"]) == ("red", "not_in_the_books")
