@@ -429,7 +429,7 @@ def _check_offline_limits(
 def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
     """Require an approval to move more than the ceiling, because the old wristband may have spent it elsewhere.
 
-    A metered till never learns of such sales, so it asks for any amount while it is online.
+    A metered till never learns of such sales, so it asks for any amount.
     """
     if (old := decode_record(tap.about).card) == presented.card:
         return None
@@ -437,7 +437,7 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
         advice = _("Use a new wristband instead: this one shows more than its account has.")
         return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
     settlement, response = presented.replaced, presented.replaced.response
-    if tap.amount_minor <= terms.limits.ceiling_minor and not (settlement.omits_sales and settlement.is_reachable):
+    if tap.amount_minor <= terms.limits.ceiling_minor and not settlement.omits_sales:
         return None
     if response is None:
         return _require_online_check(tap, settlement, CheckRequest(old, record_hash(tap.about), Limit.CEILING))
@@ -457,7 +457,9 @@ def _check_approved_amount(
     if settlement.reserved_minor:
         text = decline_text.reserved_elsewhere(terms.currency.format(settlement.reserved_minor))
     else:
-        text = decline_text.above_ledger_balance(tap.operation, terms.currency.format(approved_minor))
+        text = decline_text.above_ledger_balance(
+            tap.operation, terms.currency.format(approved_minor), omits_sales=settlement.omits_sales
+        )
     return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee, detail=text.detail)
 
 

@@ -160,10 +160,12 @@ def check_refused(operation: Operation, verdict: CheckVerdict) -> DeclineText:
     return DeclineText(sentences(action, _VERDICTS[verdict]), GO_TO_TILL)
 
 
-def above_ledger_balance(operation: Operation, balance: str) -> DeclineText:
+def above_ledger_balance(operation: Operation, balance: str, *, omits_sales: bool = False) -> DeclineText:
     """Explain that the service approved only `balance`, which is less than the tap's amount."""
     if operation is Operation.REISSUE:
         staff = _("Let this till sync, then try again: the old wristband's account has only {balance}.")
+        if omits_sales:
+            staff = _("Send the guest to a till at another site: the old wristband's account has only {balance}.")
         attendee = _("Your account balance is {balance}. One moment, please.")
     elif operation is Operation.PAYOUT:
         staff = _("Do not pay out. Send the guest to the office: this wristband's account has only {balance}.")
