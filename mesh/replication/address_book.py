@@ -6,7 +6,7 @@ It merges three sources into the overlay's candidates (docs/spec/addresses.md):
 * **Confirmed** contacts come from a link to the device itself. They are saved across restarts. Only these are passed
   on to peers, so a stale or invented address never circulates.
 * **Shared** contacts are those that a peer has confirmed. Each peer has a bounded list of its own, so it cannot
-  displace or overwrite what came from anybody else.
+  displace or overwrite what came from anybody else. A few are saved as *hints*.
 
 A device that does not answer is not forgotten, because it may be switched on again tomorrow.
 """
@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
-from itertools import zip_longest
+from itertools import filterfalse, zip_longest
 from typing import TypeAlias, TypeVar
 
 from mesh import limits
@@ -87,6 +87,16 @@ class AddressBook:
     def is_announced(self, node: str) -> bool:
         return node in self._discovered
 
+    def hints(self) -> tuple[Contact, ...]:
+        """Return the newest shared contacts of other devices, to save in case no former peer is running."""
+        found: dict[str, Contact] = {}
+        for shared in reversed(self._shared.values()):
+            for node in filterfalse(self._confirmed.__contains__, reversed(shared)):
+                if len(found) == limits.SHARED_CONTACTS_MAX:
+                    break
+                found.setdefault(node, shared[node])
+        return tuple(found.values())
+
     def addresses(self, node: str, resolve: Callable[[Address], list[Address]] = lambda one: [one]) -> list[Address]:
         """Return the addresses to try, in order. The sources take turns, so that none hides another.
 
@@ -104,6 +114,9 @@ class AddressBook:
 
     def restore(self, saved: Iterable[Contact]) -> list[Effect]:
         return [effect for contact in saved for effect in self._confirm(contact)]
+
+    def restore_hints(self, hints: Iterable[Contact]) -> list[Effect]:
+        return self._offer([node for contact in hints for node in self._add_shared(self._own.node, contact)])
 
     def on_discovered(self, contact: Contact) -> list[Effect]:
         self._discovered[contact.node] = contact

@@ -218,7 +218,8 @@ class Network:
             accept = partial(accept_connections, partial(self._run_link, transport, candidate=None), nursery)
             nursery.start_soon(accept, bound)
             nursery.start_soon(peer_manager.run)
-            peer_manager.apply(peer_manager.book.restore(self._cache.contacts))
+            book = peer_manager.book
+            peer_manager.apply(book.restore(self._cache.contacts) + book.restore_hints(self._cache.hints))
             if self.settings.interfaces == (self.settings.listen.host,):
                 nursery.start_soon(
                     follow_link_local, transport, self.settings.listen.host, self.port, accept, self.report

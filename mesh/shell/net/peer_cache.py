@@ -30,12 +30,14 @@ class PeerCache:
         self.port = 0
         """The default port that was used last, or 0."""
         self.contacts: tuple[Contact, ...] = ()
+        self.hints: tuple[Contact, ...] = ()
         self._changed = trio.Event()
         with suppress(TapmeshError):
             data = read_file(self._path, bytes_max=PEER_CACHE_BYTES_MAX, meaning="the saved peer addresses")
             match decode_array(data, bytes_max=PEER_CACHE_BYTES_MAX):
-                case [self._owner, int(port), list(contacts)] if 0 <= port < 2**16:
+                case [self._owner, int(port), list(contacts), list(hints)] if 0 <= port < 2**16:
                     self.port, self.contacts = int(port), tuple(map(parse_contact, contacts))
+                    self.hints = tuple(map(parse_contact, hints))
                 case _:
                     pass
 
@@ -44,11 +46,11 @@ class PeerCache:
             self.port = port
             await self._save()
 
-    def update(self, contacts: tuple[Contact, ...]) -> None:
+    def update(self, contacts: tuple[Contact, ...], hints: tuple[Contact, ...] = ()) -> None:
         """Schedule a write, unless only the order has changed."""
-        if contacts != self.contacts and set(contacts) != set(self.contacts):
+        if set(hints) != set(self.hints) or (contacts != self.contacts and set(contacts) != set(self.contacts)):
             self._changed.set()
-        self.contacts = contacts
+        self.contacts, self.hints = contacts, hints
 
     async def run(self) -> None:
         """Write changes until cancelled, and then any that are left."""
@@ -65,6 +67,6 @@ class PeerCache:
 
     async def _save(self) -> None:
         self._changed = trio.Event()
-        data = encode([self._owner, self.port, [contact_shape(contact) for contact in self.contacts]])
+        data = encode([self._owner, self.port, [*map(contact_shape, self.contacts)], [*map(contact_shape, self.hints)]])
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(replace_advisory_file, self._path, data)

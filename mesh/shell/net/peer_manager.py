@@ -45,7 +45,8 @@ class PeerManager:
     resolve: Callable[[Address], list[Address]]
     """See :meth:`AddressBook.addresses`."""
     send: Callable[[int, bytes], None]
-    save: Callable[[tuple[Contact, ...]], None]
+    save: Callable[[tuple[Contact, ...], tuple[Contact, ...]], None]
+    """Receives the confirmed contacts and the hints."""
     _nodes: dict[str, str] = field(default_factory=dict)
     """mDNS service name -> node name."""
     _changed: trio.Event = field(default_factory=trio.Event)
@@ -80,7 +81,7 @@ class PeerManager:
                 self.send(effect.link, encode_message(effect.message))
             else:
                 self.handle(effect)
-        self.save(self.book.confirmed())
+        self.save(self.book.confirmed(), self.book.hints())
 
     def on_discovered(self, peer: PeerFound) -> None:
         self._nodes[peer.name] = peer.node

@@ -82,6 +82,7 @@ class SimDevice:
         self.address = address_of(self.name, zone)
         self.static_peers: tuple[Address, ...] = ()
         self.saved_contacts: tuple[Contact, ...] = ()
+        self.saved_hints: tuple[Contact, ...] = ()
 
     @property
     def certificate(self) -> DeviceCertificate:

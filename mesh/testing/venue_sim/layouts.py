@@ -57,7 +57,8 @@ class Layouts:
         self._network.has_multicast, self._network.isolated_zones = False, set()
         for device in self._devices:
             device.switch_off()
-            device.saved_contacts, device.static_peers = (), () if device is hub else (hub.address,)
+            device.saved_contacts = device.saved_hints = ()
+            device.static_peers = () if device is hub else (hub.address,)
         for device in self._devices:
             device.boot()
         return f"no multicast, and {hub.name} as the static peer"

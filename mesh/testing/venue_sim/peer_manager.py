@@ -46,6 +46,7 @@ class SimPeer(NetworkHost, Protocol):
     address: Address
     static_peers: tuple[Address, ...]
     saved_contacts: tuple[Contact, ...]
+    saved_hints: tuple[Contact, ...]
 
     @property
     def certificate(self) -> DeviceCertificate: ...
@@ -99,7 +100,8 @@ class SimPeerManager:
         return self._device.peer_manager is self
 
     def start(self) -> None:
-        self._apply(self._book.restore(self._device.saved_contacts))
+        book, device = self._book, self._device
+        self._apply(book.restore(device.saved_contacts) + book.restore_hints(device.saved_hints))
         self._schedule_tick()
         self.schedule_discovery()
 
@@ -127,7 +129,7 @@ class SimPeerManager:
                 self._process.send_message(effect.link, effect.message)
             else:
                 self.handle(effect)
-        self._device.saved_contacts = self._book.confirmed()
+        self._device.saved_contacts, self._device.saved_hints = self._book.confirmed(), self._book.hints()
 
     def schedule_discovery(self) -> None:
         """Run discovery after a short delay, unless it is already scheduled."""
