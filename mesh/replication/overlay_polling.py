@@ -26,13 +26,17 @@ POLL_PAUSE_S: Final = 2.0
 """A gateway polls one device in this time, and so do all other devices together."""
 UNANSWERED_SHARE: Final = 0.125
 """The share of the pause that follows a poll without an answer, which costs no handshake."""
+FEW_SILENT_SHARE: Final = 0.125
+"""While less than this share of the candidates is silent, polls are skipped in proportion."""
 POLLS_MAX: Final = 4
 """Polls in progress at once."""
+POLL_S_MAX: Final = 5.0
+"""While sales keep arriving, a link may never get in sync. Only a gateway's polls, being few, last longer than this."""
 KEEP_S: Final = 600.0
 """Lifetime of the link to a device that was cut off."""
 TURN_S_MIN: Final = 15.0
 TURN_S_MAX: Final = 60.0
-"""A turn or a poll ends after this long even if the link never gets in sync."""
+"""A turn, or a gateway's poll, ends after this long even if the link never gets in sync."""
 STEADY_LINKS_MAX: Final = LINKS_MAX - 4
 """Above this, devices take turns. The remaining links are for newcomers."""
 
@@ -72,7 +76,8 @@ class PollingOverlay(ZoneOverlay):
         return effects
 
     def deadline(self) -> float:
-        return min(super().deadline(), self._poll_at)
+        ends = (self._links[link].since + POLL_S_MAX for link in self._polls)
+        return min(super().deadline(), self._poll_at, *(end for end in ends if end > self.now))
 
     def has_room(self, node: str, now: float, *, bridges: bool, candidate: str | None) -> bool:
         must_wait = now < self._waiting_until.get(node, -math.inf) and len(self._links) >= STEADY_LINKS_MAX
@@ -98,9 +103,12 @@ class PollingOverlay(ZoneOverlay):
         if not self._may_dial() or unfinished + len(self._poll_dials) >= POLLS_MAX:
             return
         due = [candidate for candidate in self._idle(self._candidates) if self.now >= self._poll_due_at(candidate)]
-        if due:
+        cut_off = [candidate for candidate in due if candidate.was_cut_off]
+        # Everybody sees the same few silent devices, so most leave them to others.
+        due_min = 0.0 if self.is_gateway or cut_off else self.jitter(0.0, FEW_SILENT_SHARE) * len(self._candidates)
+        if len(due) > due_min:
             oldest = min(candidate.dialled_at for candidate in due)
-            chosen = self._choose([c for c in due if c.was_cut_off] or [c for c in due if c.dialled_at == oldest])
+            chosen = self._choose(cut_off or [c for c in due if c.dialled_at == oldest])
             chosen.was_cut_off = False
             self._poll_dials.add(chosen.name)
             self._dial(chosen, self.now, effects)
@@ -112,7 +120,8 @@ class PollingOverlay(ZoneOverlay):
     def _end_polls(self, effects: list[Effect]) -> None:
         for link_id, until in self._polls.items():
             link = self._links[link_id]
-            has_result = until == math.inf and self._is_finished(link_id)
+            is_overdue = not self.is_gateway and self.now >= link.since + POLL_S_MAX
+            has_result = until == math.inf and (is_overdue or self._is_finished(link_id))
             if has_result and self.heard_at.get(link.node, -math.inf) >= link.since:
                 self._polls[link_id] = self.now + KEEP_S
                 self._poll_at = min(self._poll_at, self.now + SPREAD_S)

@@ -21,7 +21,7 @@ PATHS: Final = sorted(MUTANTS.glob("*.patch"))
 NAMES: Final = {fault.value for fault in Fault} | {adversary.value for adversary in Adversary}
 SHELL: Final = {"disk_fails"}
 FOUND_SOON: Final = {
-    "022-role_unchecked": "nothing-acknowledged-is-lost",
+    "022-role_unchecked": "counted-rightly",
     "030-seal_unchecked": "rules-enforced",
     "034-intents_forgotten_at_restart": "approved taps match the logs",
     "036-commit_without_fsync": "durable before visible",

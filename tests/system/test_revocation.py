@@ -163,7 +163,10 @@ def test_settlement_rejects_a_revoked_gateway_with_the_reason(tmp_path: Path) ->
         first = stack.enter_context(night.forward(address))
         night.until_posted(service, top_up_cash=5000)
         until_linked(office, "gateway")
-        stop([office])
+        stop([office, first])
+        # Without mesh links, only the ledger can tell it. A gateway that already knows does not connect at all.
+        alone = ("--no-network", "--json", "--upstream", address)
+        first = stack.enter_context(Program(GATEWAY, "run", "--dir", night.gateway.directory, *alone))
         run_ok(VENUE, "revoke", "gateway", "--venue", night.directory / "event")
         spare = Enrolled(night.a.device.venue, tmp_path, "spare", Role.GATEWAY)
         options = ("--dir", spare.directory, "--zone", "north", "--json", *LOOPBACK, "--upstream", address)

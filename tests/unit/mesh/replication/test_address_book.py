@@ -55,6 +55,14 @@ def test_linked_peer_survives_a_restart():
     assert restarted.addresses(A.node) == [*A.addresses]
 
 
+def test_shared_contact_survives_a_restart_but_is_not_passed_on():
+    book, restarted = AddressBook(OWN), AddressBook(OWN)
+    link(book, A)
+    book.on_contacts(1, [C])
+    assert candidates(restarted.restore_hints(book.hints())) == {C.node}
+    assert (restarted.hints(), sent(link(restarted, B), 2)) == ((C,), [OWN])
+
+
 def test_linked_and_shared_peers_outlive_their_announcements():
     book = AddressBook(OWN)
     effects = [effect for peer in (A, B, C) for effect in book.on_discovered(peer)]
@@ -63,7 +71,7 @@ def test_linked_and_shared_peers_outlive_their_announcements():
     assert candidates(effects) == {A.node, B.node}
 
 
-def test_unconfirmed_contacts_are_neither_saved_nor_passed_on():
+def test_contacts_are_confirmed_and_passed_on_only_after_a_link():
     book = AddressBook(OWN)
     link(book, A)
     book.on_contacts(1, [contact(8)])

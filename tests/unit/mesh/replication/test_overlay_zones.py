@@ -1,5 +1,6 @@
 """A few links join each pair of zones, without a gateway, and polls find the paths that delegates miss."""
 
+import math
 from collections import Counter
 from itertools import combinations
 
@@ -8,6 +9,7 @@ import pytest
 from mesh.replication import overlay_events
 from mesh.replication.overlay import LINKS_WANTED, OTHER_ZONE_WAIT_S, SETTLE_S
 from mesh.replication.overlay_zones import ELECTION_S, RESIGN_RANK, SILENT_AFTER_S
+from tests.support.replication import overlays
 from tests.support.replication.overlays import SILENCE_S, Overlays
 
 
@@ -92,6 +94,17 @@ def test_one_wired_bar_serves_a_zone_with_client_isolation():
     world.separate(lambda one, other: wired is not one and wired is not other)
     world.trade(SILENT_AFTER_S)
     assert len(world.parts()) == 1
+
+
+def test_silent_device_among_busy_ones_is_not_crowded(monkeypatch):
+    monkeypatch.setattr(overlays, "IN_STEP_S", math.inf)
+    world = site((1, 40))
+    silent, *busy = world.running
+    for _ in range(90):
+        for node in world.running:
+            node.overlay.heard_at.update({author.name: world.now for author in busy})
+        world.run(1)
+        assert len(silent.links) <= 3 * LINKS_WANTED
 
 
 def test_peer_that_refuses_the_zone_is_left_alone_until_it_changes():
