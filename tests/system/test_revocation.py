@@ -165,8 +165,9 @@ def test_settlement_rejects_a_revoked_gateway_with_the_reason(tmp_path: Path) ->
         until_linked(office, "gateway")
         stop([office, first])
         # Without mesh links, only the ledger can tell it. A gateway that already knows does not connect at all.
-        alone = ("--no-network", "--json", "--upstream", address)
+        alone = ("--zone", "north", "--no-network", "--json", "--upstream", address)
         first = stack.enter_context(Program(GATEWAY, "run", "--dir", night.gateway.directory, *alone))
+        first.until("ready")
         run_ok(VENUE, "revoke", "gateway", "--venue", night.directory / "event")
         spare = Enrolled(night.a.device.venue, tmp_path, "spare", Role.GATEWAY)
         options = ("--dir", spare.directory, "--zone", "north", "--json", *LOOPBACK, "--upstream", address)
