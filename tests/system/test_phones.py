@@ -153,8 +153,10 @@ def test_offline_sales_settle_despite_phone_faults(
         bar.pay("topup 50.00")
     copy, sold = clone(north.own_wristband, tmp_path / "copy"), 0
     north.pay("sale 0.70")
+    phone.walk("north")
     rng, page = random.Random(18), phone.open()
     for walk in range(WALKS):
+        page.until("here?.place")  # A page that loses its network while it loads stays blank.
         zone = rng.choice(list(PLACES))
         phone.walk(zone)
         page.until(f"here?.place === {PLACES[zone]!r}")
@@ -171,6 +173,7 @@ def test_offline_sales_settle_despite_phone_faults(
         for bar in bars if walk % 2 else ():
             bar.pay("sale 0.50")
             sold += 50
+    page.until("here?.place")
     for zone in ("north", "south", "gate", "north", "south"):
         phone.walk(zone)
         done_at(page, zone)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 import platform
@@ -98,6 +99,8 @@ def _fork_server(tree: Path) -> tuple[socket.socket, subprocess.Popen[bytes]]:
                 command, cwd=tree, env=_environment(tree), stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()]
             )
         _fork_servers[tree] = ours, server
+        atexit.register(server.wait, DEADLINE_S)
+        atexit.register(ours.close)
     return _fork_servers[tree]
 
 
