@@ -83,7 +83,8 @@ def test_spare_says_that_it_is_behind_and_applies_the_offline_limits(
     bar.program.quit()
 
     peer = stack.enter_context(Program(WITHHOLDER, "--dir", bar.directory, *LOCAL_OPTIONS))
-    spare.start(peer_option(peer), *([uplink] if has_uplink else []))
+    # Without --metered, the ledger would supply what the peer withholds.
+    spare.start(peer_option(peer), *([uplink, "--metered"] if has_uplink else []))
     behind = spare.program.first("catch_up")
     assert behind["behind"] and behind["percent"] < 5 and behind["missing_entries"] > FAR_BEHIND_ENTRIES
     assert status_of(spare.directory)["catch_up"]["missing_entries"] > FAR_BEHIND_ENTRIES
