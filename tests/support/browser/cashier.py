@@ -127,6 +127,7 @@ class Cashier(InspectedScreen):
     def top_up(self, wristband, amount):
         with self.at_most(3):
             self.touch("More", "Top up", str(amount))
+        self.page.until("document.querySelector('.faces').dataset.light !== 'green'")  # The previous guest's result.
         self.reader.present(wristband)
         self.sees("green", "TOPPED UP")
         self.reader.remove_wristband()
