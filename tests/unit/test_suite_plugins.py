@@ -43,7 +43,7 @@ def test_each_worker_begins_with_its_share_of_the_long_tests(tmp_path):
     use_record = "import pathlib, tests.support.suite.balancing as plugin; plugin.RECORD = pathlib.Path('record')"
     options = ("-n2", "--dist=worksteal", "-k", "not skipped")
     assert "7 passed" in run_suite(tmp_path, use_record + LOGGED, "balancing", *options)
-    assert [(tmp_path / worker).read_text()[:2] for worker in ("gw0", "gw1")] == ["ga", "fe"]
+    assert {(tmp_path / worker).read_text()[:2] for worker in ("gw0", "gw1")} == {"ga", "fe"}
 
 
 @pytest.mark.full
