@@ -17,13 +17,15 @@ MOVED_MODULES: Final[dict[str, str]] = {
     "mesh.core.staff_rows": "mesh.spreadsheets.staff",
     "mesh.core.stock_rows": "mesh.spreadsheets.stock",
     "mesh.core.text_file": "mesh.core.text",
-    "mesh.shell.authority": "mesh.shell.office.authority",
+    "mesh.shell.authority": "mesh.shell.identity.authority",
     "mesh.shell.device": "mesh.shell.devices.device",
     "mesh.shell.enrolment": "mesh.shell.identity.enrolment",
     "mesh.shell.keys": "mesh.shell.identity.keys",
+    "mesh.shell.office": "mesh.office",
+    "mesh.shell.office.venue": "mesh.office.venue",
     "mesh.shell.signers": "mesh.shell.identity.signers",
     "mesh.shell.store": "mesh.shell.storage.store",
-    "mesh.shell.venue": "mesh.shell.office.venue",
+    "mesh.shell.venue": "mesh.office.venue",
     "mesh.views.alone": "mesh.views.monitoring.money_at_risk",
     "mesh.views.automerge_change": "mesh.entries.automerge_change",
     "mesh.views.automerge_document": "mesh.views.config.automerge_document",
@@ -267,11 +269,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "mesh.shell.identity.enrolment": {"OtherVenue": "VenueMismatch", "check_answer": "validate_response"},
     "mesh.shell.identity.signers": {"Key": "RawKey", "OtherProcess": "SignerUsedAfterFork"},
-    "mesh.shell.office.authority": {
+    "mesh.shell.identity.authority": {
         "PutBack": "AuthorityRestored",
-        "open_manager": "mesh.shell.office.manager:open_manager",
+        "open_manager": "mesh.office.manager:open_manager",
     },
-    "mesh.shell.office.venue": {
+    "mesh.office.venue": {
         "accept_answer": "accept_response",
         "answer_again": "repeat_response",
         "starter": "build_bootstrap",

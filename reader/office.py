@@ -12,11 +12,11 @@ from typing import TypeAlias
 
 from mesh.core.chip_keys import ChipKeys
 from mesh.entries.wristband_record import record_hash
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.office.chip_keys import office_keys
-from mesh.shell.office.key_rollout import KeysRefused
-from mesh.shell.office.venue import NoDocument
-from mesh.shell.office.wristband_reset import ResetPolicy
+from mesh.office.chip_keys import office_keys
+from mesh.office.key_rollout import KeysRefused
+from mesh.office.venue import NoDocument
+from mesh.office.wristband_reset import ResetPolicy
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
 from mesh.views.config.document import VenueConfig
 from mesh.views.night.holdings import Holdings

@@ -15,7 +15,7 @@ TREE: Final = Path(__file__).resolve().parents[1]
 
 
 def python_sources() -> list[Path]:
-    packages = ("reader", "mesh", "gateway/guest_page", "gateway/traders")
+    packages = ("reader", "mesh", "gateway/guest_page", "mesh/office/traders")
     modules = [path for package in packages for path in sorted((TREE / package).rglob("*.py"))]
     return [path for path in modules if "mesh.messages" in path.read_text("utf-8")]
 

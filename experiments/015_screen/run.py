@@ -33,7 +33,7 @@ TAPS_PER_WRISTBAND: Final = 8
 """More taps within minutes would need an online check, and this setup has no settlement service."""
 REPORT_DELAY_S: Final = 0.005
 """Upper bound on the delay between a paint and its report. Widens the window that is searched for CPU stalls."""
-VENUE: Final = "mesh.commands.venue:venue"
+VENUE: Final = "gateway.office.commands.venue:venue"
 BASELINE_PAGE: Final = """data:text/html,<body><div id="here"></div><script>
 let seen;
 new PerformanceObserver((list) => seen(list.getEntries().at(-1).renderTime)).observe({type: "element"});

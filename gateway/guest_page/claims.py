@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from gateway.guest_page.claim_store import StoredClaim
 from gateway.guest_page.statement import Statement
 from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
-from mesh.payouts.claim import Claim
-from mesh.payouts.payee import Payee
+from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.payee import Payee
 from mesh.views.wristbands.payouts import PayoutState
 
 

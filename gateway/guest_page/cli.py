@@ -17,10 +17,10 @@ from gateway.guest_page.server import GuestServer, open_site
 from gateway.guest_page.settings import Organiser, make_settings, read_page_settings
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.publish import office_command
+from mesh.commands.unpublished import office_command
 from mesh.errors import LocalError
+from mesh.office.state import load_office
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.state import load_office
 from mesh.shell.service.program import EndpointType
 from mesh.shell.system.files import require_creatable, write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects

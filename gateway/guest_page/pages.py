@@ -15,7 +15,7 @@ from gateway.guest_page.ledger_reader import LedgerState
 from gateway.guest_page.overview import Wording
 from gateway.guest_page.settings import Organiser
 from mesh.messages import _, render
-from mesh.payouts.payee import Payee, PayeeField, format_iban
+from mesh.office.payouts.payee import Payee, PayeeField, format_iban
 from mesh.translations import shipped_catalogue
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.number import wristband_number

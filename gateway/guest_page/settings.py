@@ -14,11 +14,11 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from mesh.core.access_code import derive_access_key
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.errors import LocalError, PeerError
+from mesh.office.payouts.guest_page import claim_key, office_token
+from mesh.office.state import OfficeState
 from mesh.shell.devices.sealed_keys import load_wristband_mac_key
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.office.guest_page import claim_key, office_token
-from mesh.shell.office.state import OfficeState
 from mesh.shell.system.files import read_secret_lines
 
 SETTINGS_VERSION: Final = 1

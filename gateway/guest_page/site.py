@@ -28,8 +28,8 @@ from gateway.guest_page.pages import PAYEE_FIELDS, Pages, Visit
 from gateway.guest_page.settings import PageSettings
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from mesh.core.access_code import access_link, is_access_code, parse_credentials
-from mesh.payouts.claim import CLAIM_ID_BYTES, seal_claim
-from mesh.payouts.payee import BadPayee, Payee, make_payee
+from mesh.office.payouts.claim import CLAIM_ID_BYTES, seal_claim
+from mesh.office.payouts.payee import BadPayee, Payee, make_payee
 from mesh.shell.service.notice_text import unix_ms
 from mesh.web.http import Request, Response
 

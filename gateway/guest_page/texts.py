@@ -7,7 +7,7 @@ from functools import cache
 from typing import Final
 
 from mesh.messages import _, render
-from mesh.payouts.payee import PayeeField
+from mesh.office.payouts.payee import PayeeField
 from mesh.translations import LANGUAGES, shipped_catalogue
 
 LANGUAGE_NAMES: Final = {"en": "English", "de": "Deutsch", "fr": "Français"}

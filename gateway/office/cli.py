@@ -12,15 +12,16 @@ import click
 import trio
 
 from gateway.office.access import Access
+from gateway.office.commands.publish import network_options
 from gateway.office.office import Office
 from gateway.office.pages import ROUTES
 from gateway.office.server import OfficeServer
-from mesh.commands.default_venue import default_venue, is_venue, nearby_venues, remember_venue
+from mesh.commands.default_venue import default_venue
 from mesh.commands.options import DIRECTORY
 from mesh.commands.output import exit_on_error
-from mesh.commands.publish import network_options
 from mesh.errors import LocalError
-from mesh.shell.join.server import WELCOME_PORT, JoinServerOptions
+from mesh.office.join_server import WELCOME_PORT, JoinServerOptions
+from mesh.office.location import is_venue, nearby_venues, remember_venue
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from mesh.shell.service.program import EVERY_INTERFACE
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads

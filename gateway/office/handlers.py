@@ -14,8 +14,8 @@ from gateway.office.office import Office
 from gateway.office.progress import Progress
 from gateway.office.replica import Replica
 from gateway.office.wording import reword
-from mesh.commands.inspection import format_time
 from mesh.errors import LocalError
+from mesh.formatting.labels import format_time
 from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.spreadsheets.workbook import is_workbook
 from mesh.web.templates import render_template

@@ -10,8 +10,8 @@ import trio
 
 from gateway.office.progress import describe_failure
 from mesh.errors import TapmeshError
-from mesh.shell.join.server import JoinServerOptions, TooManyWrongCodes, serve_joins, unused_codes
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.office.join_server import JoinServerOptions, TooManyWrongCodes, serve_joins, unused_codes
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.output import Output
 
 POLL_S: Final = 1.0

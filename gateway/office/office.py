@@ -14,11 +14,11 @@ import trio
 from gateway.office.joining import JoinListener
 from gateway.office.replica import Loader
 from gateway.office.sync import POLL_S, BackgroundSync
-from mesh.commands.default_venue import is_venue
-from mesh.shell.join.server import JoinServerOptions
+from mesh.office.join_server import JoinServerOptions
+from mesh.office.location import is_venue
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE
+from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import NetworkSettings
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE
-from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.system.lock import share_directory
 from mesh.views.config.document import VenueConfig
 from mesh.views.night.report import DeviceState

@@ -6,7 +6,7 @@ import traceback
 from dataclasses import dataclass
 
 from mesh.errors import TapmeshError
-from mesh.shell.office.authority import AuthorityRestored
+from mesh.shell.identity.authority import AuthorityRestored
 from mesh.shell.system.output import log_to_stderr
 
 

@@ -15,7 +15,7 @@ from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
-from mesh.payouts.planning import event_config
+from mesh.office.payouts.planning import event_config
 from mesh.views.night.drawers import drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights

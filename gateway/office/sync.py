@@ -21,13 +21,13 @@ from gateway.office.progress import describe_failure
 from mesh.core.kinds import SELLING, Role
 from mesh.core.log_flags import is_decision_log
 from mesh.errors import LocalError
+from mesh.office.ledger_link import THE_LEDGER, sync_after_round
+from mesh.office.publishing import PublishingRound
+from mesh.office.registry_recovery import recover_registry
+from mesh.office.venue import build_bootstrap
 from mesh.shell.devices.device import Device, open_device
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.net.network import Network, NetworkSettings
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.office.ledger_link import THE_LEDGER, sync_after_round
-from mesh.shell.office.publishing import PublishingRound
-from mesh.shell.office.registry_recovery import recover_registry
-from mesh.shell.office.venue import build_bootstrap
 from mesh.shell.service.status import StatusReporter
 from mesh.shell.service.status_socket import StatusSocketError, serve_status
 from mesh.shell.system.files import replace_advisory_file

@@ -29,9 +29,9 @@ from gateway.settlement.storage.store import LedgerStore
 from mesh.commands.options import check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.running import run_interruptible
-from mesh.commands.table import join_sections
 from mesh.core.csv_export import encode_csv
 from mesh.errors import LocalError, StorageError
+from mesh.formatting.table import join_sections
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint

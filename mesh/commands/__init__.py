@@ -1,4 +1,4 @@
-"""Commands for the venue office and for any device, one module per command or command group.
+"""Commands for any device, and what all commands share. The office's are in `gateway.office.commands`.
 
-:mod:`mesh.cli` loads them. Start with :mod:`.output` (errors and exit codes) and :mod:`.venue`.
+:mod:`mesh.cli` loads them. Start with :mod:`.output` (errors and exit codes).
 """

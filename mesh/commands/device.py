@@ -8,19 +8,18 @@ import click
 
 from mesh.commands.device_load import load_command
 from mesh.commands.history import history_command
-from mesh.commands.labels import format_entries
 from mesh.commands.options import DIRECTORY, FILE, dir_option, existing_dir_option, signer_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.settings import settings_command
-from mesh.core.certificate import DeviceCertificate, parse_venue_root
+from mesh.core.certificate import parse_venue_root
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_count
+from mesh.formatting.labels import describe_device, format_entries
 from mesh.limits import ENROLMENT_BYTES_MAX
+from mesh.office.venue import accept_response
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
-from mesh.shell.office.venue import accept_response
-from mesh.shell.service.notice_text import roles_text
 from mesh.shell.storage.quarantine import quarantine_replica
 from mesh.shell.system.files import read_file
 
@@ -81,10 +80,6 @@ def show(directory: Path) -> None:
         identity = load_identity(directory)
     echo(describe_device(identity.certificate))
     echo(f"Venue fingerprint {identity.root.fingerprint}")
-
-
-def describe_device(certificate: DeviceCertificate) -> str:
-    return f"{certificate.name!r} ({roles_text(certificate)}), fingerprint {certificate.fingerprint}"
 
 
 @device.command("set-aside")

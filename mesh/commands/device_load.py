@@ -11,8 +11,6 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.default_venue import is_venue
-from mesh.commands.labels import format_entries
 from mesh.commands.options import DIRECTORY
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.progress import progress_bar
@@ -21,9 +19,11 @@ from mesh.commands.unpublished import office_command, report_unpublished
 from mesh.core.enrolment import parse_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError, TapmeshError
+from mesh.formatting.labels import format_entries
 from mesh.limits import ENROLMENT_BYTES_MAX
+from mesh.office.location import is_venue
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import Identity, load_identity, read_device_certificates
-from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.entry_loader import LoadResult, load_entries
 from mesh.shell.storage.bootstrap import import_bootstrap

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore, format_time
-from mesh.commands.labels import money_format, total_label
+from mesh.commands.inspection import PartlyUnreadableStore
 from mesh.commands.options import EXISTING_DIRECTORY
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.text import format_count
 from mesh.entries.definition import DisplayValue as Field
+from mesh.formatting.labels import format_time, money_format, total_label
 from mesh.shell.devices.lost_disk import LostDeviceHistory, recover_history
 from mesh.views.monitoring.lost_devices import (
     OperationTotal,

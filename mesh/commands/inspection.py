@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Iterable, Mapping
-from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -74,11 +73,3 @@ def print_lines(lines: Iterable[str], *, follow: bool) -> None:
     echo_lines(lines)
     if follow and not sys.stdout.isatty():
         echo("")
-
-
-def format_time(time_ms: int, pattern: str, *, zone: tzinfo | None = UTC) -> str:
-    """Format a timestamp from a log in `zone` (None: local time). Devices can sign times that are out of range."""
-    try:
-        return datetime.fromtimestamp(time_ms / 1000, zone).astimezone(zone).strftime(pattern)
-    except (ValueError, OverflowError, OSError):
-        return f"{time_ms} ms"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore, format_time
+from mesh.commands.inspection import PartlyUnreadableStore
 from mesh.commands.options import FILE, existing_dir_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.progress import progress_bar
@@ -15,6 +15,7 @@ from mesh.core.certificate import parse_venue_root
 from mesh.entries.definition import DisplayValue
 from mesh.entries.table import entry_fields, kind_name
 from mesh.errors import PeerError, StorageError
+from mesh.formatting.labels import format_time
 from mesh.replication.trust import LogTrust
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.storage.read_only import InspectedEntry, InspectedLog, StoreInspector, find_log, inspect_directory

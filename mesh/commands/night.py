@@ -1,21 +1,18 @@
-"""`tapmesh night`: report whether a night is complete."""
+"""`tapmesh night show`: report whether a night is complete."""
 
 from __future__ import annotations
 
-import sys
 import time
 from dataclasses import asdict
 from pathlib import Path
-from pkgutil import resolve_name
 from typing import Final
 
 import click
 
 from mesh.commands.inspection import print_json
-from mesh.commands.night_text import night_lines
 from mesh.commands.output import echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
-from mesh.commands.settings import with_settings
+from mesh.formatting.night import night_lines
 from mesh.shell.service.night import read_night
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.views.night.assemble import night_report
@@ -24,43 +21,9 @@ from mesh.views.night.scope import NightChoice
 
 EXIT_INCOMPLETE: Final = 6
 WAIT_POLL_S: Final = 1.0
-_LAZY_COMMANDS: Final = {
-    "close": "mesh.commands.night_archive:close",
-    "verify": "mesh.commands.night_archive:verify",
-    "write-off": "mesh.commands.night_sign_off:write_off",
-    "close-for": "mesh.commands.night_sign_off:close_for",
-    "end-event": "mesh.commands.night_sign_off:end_event_command",
-}
-"""Importing these would take a tenth of the time that `show` has."""
 
 
-class _NightGroup(click.Group):
-    """A group whose default subcommand is `show`."""
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        return sorted({*self.commands, *_LAZY_COMMANDS})
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in _LAZY_COMMANDS:
-            return super().get_command(ctx, cmd_name)
-        command = with_settings(resolve_name(_LAZY_COMMANDS[cmd_name]))
-        command.short_help = command.get_short_help_str(limit=sys.maxsize)
-        return command
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        is_explicit = args and (args[0] in self.list_commands(ctx) or args[0] in ctx.help_option_names)
-        return super().parse_args(ctx, args if is_explicit or ctx.resilient_parsing else [show.name or "", *args])
-
-
-@click.group(cls=_NightGroup)
-def night() -> None:
-    """Show whether all bars have closed and settled, and close the night.
-
-    Without a subcommand, this is 'tapmesh night show'.
-    """
-
-
-@night.command()
+@click.command()
 @source_options
 @click.option("--wait", type=click.IntRange(0), default=0, help="Seconds to wait for the night to become complete.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")

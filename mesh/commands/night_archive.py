@@ -9,16 +9,17 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.inspection import format_time, print_json, resolve_device_directory
-from mesh.commands.night_text import night_lines
+from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import FILE
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.night import NIGHT_ENDERS
+from mesh.formatting.labels import format_time
+from mesh.formatting.night import night_lines
 from mesh.shell.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.shell.service.night_archive import archive_night
 from mesh.shell.service.night_end import end_night

@@ -12,8 +12,8 @@ from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.limits import PRICES_CSV_BYTES_MAX
-from mesh.shell.office.lists import build_catalogue, plan_prices, stranded_stock_warnings
-from mesh.shell.office.state import OfficeState
+from mesh.office.lists import build_catalogue, plan_prices, stranded_stock_warnings
+from mesh.office.state import OfficeState
 from mesh.spreadsheets.prices import PriceRow, TaxRules, read_prices
 from mesh.views.config.automerge_document import FiscalCountry
 from mesh.views.lists.bar_names import BarNames

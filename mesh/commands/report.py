@@ -10,18 +10,19 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_json
+from mesh.commands.inspection import PartlyUnreadableStore, print_json
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_source, source_options
 from mesh.commands.sales_table import format_sales
-from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.csv_export import encode_csv
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.core.text import display_width
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
+from mesh.formatting.labels import format_time
+from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.register_logs import read_journals
 from mesh.shell.storage.stored_finality import read_scope

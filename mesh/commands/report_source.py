@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
-from mesh.commands.inspection import format_time, resolve_device_directory
+from mesh.commands.inspection import resolve_device_directory
 from mesh.commands.output import exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
+from mesh.formatting.labels import format_time
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.service.night import open_holdings
 from mesh.views.night.holdings import Holdings

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from mesh.commands.table import format_table
 from mesh.core.currency import Currency
+from mesh.formatting.table import format_table
 from mesh.views.register.sales import amount_cells, format_plain_amount
 from mesh.views.sales.totals import SalesTotal
 

@@ -7,7 +7,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from mesh.shell.office.seller import vat_number_warning
+from mesh.office.seller import vat_number_warning
 from mesh.views.config.document import VenueConfig
 from mesh.views.config.seller import SELLER_OPTIONS, missing_seller_warning, seller_lines
 

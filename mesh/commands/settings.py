@@ -15,8 +15,8 @@ from typing import Any, Final
 import click
 
 from mesh.commands.output import EXIT_LOCAL, echo, echo_lines, exit_on_error
-from mesh.commands.table import format_table
 from mesh.core.text import printable
+from mesh.formatting.table import format_table
 from mesh.redaction import redact, redact_address
 from mesh.shell.service import settings
 

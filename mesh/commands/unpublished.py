@@ -16,7 +16,7 @@ from typing import Final
 import click
 
 from mesh.errors import TapmeshError
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.system.lock import is_shared
 

@@ -1,4 +1,4 @@
-"""The library's certificate authority. :mod:`mesh.shell.office.authority` keeps its key and registry."""
+"""The library's certificate authority. :mod:`mesh.shell.identity.authority` keeps its key and registry."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from mesh.node.directories import mark_directory, require_directory
 from mesh.node.events import Entry
 from mesh.node.index import APPLICATION_LANE
 from mesh.node.member import IndexHost, Node, host_of
+from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
 from mesh.shell.identity.enrolment import install_certificate, make_device
-from mesh.shell.office.authority import ROOT_KEY_FILE, create_authority, open_authority
-from mesh.shell.office.restore_detection import record_location
+from mesh.shell.identity.restore_detection import record_location
 
 
 class Authority:

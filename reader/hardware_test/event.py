@@ -19,9 +19,9 @@ from mesh.core.currencies import known_currency
 from mesh.core.kinds import Role
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.limits import ALLOWANCE_TAPS_MAX
+from mesh.office.venue import accept_response, create_venue, edit_document, enrol
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.identity.enrolment import make_device
-from mesh.shell.office.venue import accept_response, create_venue, edit_document, enrol
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from reader.orders.intent import NO_SALES
 from reader.program.journal import DeviceJournal

@@ -31,12 +31,12 @@ from mesh.core.kinds import Role
 from mesh.core.text import decode_text
 from mesh.errors import LocalError, StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, SETTINGS_BYTES_MAX
+from mesh.office.lists import record_prices
+from mesh.office.settings import SettingsChange, change_settings
+from mesh.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY
-from mesh.shell.office.lists import record_prices
-from mesh.shell.office.settings import SettingsChange, change_settings
-from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
 from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.settings import SETTINGS_FILE, BadSettings
 from mesh.shell.storage.bootstrap import import_bootstrap

@@ -16,9 +16,9 @@ from mesh.core.currencies import known_currency
 from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
+from mesh.office.seller import seller_changes, vat_number_warning
+from mesh.office.state import load_office
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.office.seller import seller_changes, vat_number_warning
-from mesh.shell.office.state import load_office
 from mesh.spreadsheets.prices import PriceRow
 from reader.program.stall import (
     OFFICE,

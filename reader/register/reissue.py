@@ -25,9 +25,9 @@ from mesh.entries.staff import NO_CASHIER
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import LocalError
 from mesh.messages import Message, _, join, join_with_word, sentences, with_full_stop
-from mesh.payouts.payable import witness_record
 from mesh.shell.devices.device import Device
 from mesh.shell.service.notice_text import author_name
+from mesh.views.payable import witness_record
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor

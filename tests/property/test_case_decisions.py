@@ -6,12 +6,12 @@ from contextlib import closing
 import pytest
 
 from gateway.backends.local_ledger import open_local_ledger
+from gateway.office.text.cases_json import cases_document
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement_api import OfferedBatch
-from mesh.commands.cases_json import cases_document
 from mesh.core.chain import encode_batch
 from mesh.entries.rules import RULES_LATEST
 from mesh.views.wristbands.cases import find_cases

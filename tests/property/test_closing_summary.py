@@ -6,12 +6,12 @@ from decimal import Decimal
 
 import pytest
 
+from gateway.office.text.cases_json import history_document
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.takings_report import wristband_rows
-from mesh.commands.cases_json import history_document
 from mesh.core.kinds import Kind
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.decisions import upload

@@ -7,11 +7,11 @@ from itertools import combinations_with_replacement, permutations, product
 import pytest
 
 from gateway.backends.local_ledger import open_local_ledger
+from gateway.office.text import cases as cases_text
+from gateway.office.text.cases_json import cases_document, history_document
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
-from mesh.commands import cases_text
-from mesh.commands.cases_json import cases_document, history_document
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_ACCOUNTS

@@ -7,7 +7,6 @@ from random import Random
 import pytest
 
 from gateway.settlement.accounting.ledger import Account
-from gateway.settlement.accounting.sales_journal import stored_shifts
 from gateway.settlement.accounting.takings import compute_takings
 from gateway.settlement.reports.takings_report import takings_fields
 from gateway.settlement_api import OfferedBatch
@@ -16,6 +15,7 @@ from mesh.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.views.night.money import EventMoney
 from mesh.views.night.report import ScopeKind
 from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
+from mesh.views.night.shifts import stored_shifts
 from mesh.views.night.wording import Wording
 from tests.support.histories.ledger import Evening as LedgerEvening
 from tests.support.histories.night import Evening, split_at_random

@@ -2,10 +2,10 @@
 
 import pytest
 
+from gateway.office.text.cases import list_lines, show_lines
+from gateway.office.text.cases_json import cases_document
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
-from mesh.commands.cases_json import cases_document
-from mesh.commands.cases_text import list_lines, show_lines
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind
 from mesh.entries.case_decision import CaseAction

@@ -5,7 +5,6 @@ from random import Random
 
 import pytest
 
-from gateway.settlement.accounting.sales_journal import stored_shifts
 from gateway.settlement.accounting.takings import compute_takings
 from gateway.settlement.reports.takings_index import TakingsIndex
 from gateway.settlement.reports.takings_report import start_of_hour
@@ -13,6 +12,7 @@ from mesh.core.kinds import Kind
 from mesh.views.night.nights import find_nights
 from mesh.views.night.report import ScopeKind
 from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
+from mesh.views.night.shifts import stored_shifts
 from mesh.views.night.wristbands import TapReader, examine_wristbands
 from tests.support.factory import Venue, Wristband
 from tests.support.histories.night import Evening, split_at_random

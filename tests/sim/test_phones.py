@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from mesh.planning.plan import CONTACT_SETUP_S
+from mesh.office.planning.plan import CONTACT_SETUP_S
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import Scenario, parse_scenario

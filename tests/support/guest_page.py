@@ -19,10 +19,10 @@ from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.night import CloseBody
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.office.guest_page import claim_key
-from mesh.shell.office.state import load_office
-from mesh.shell.office.venue import create_venue
+from mesh.office.payouts.guest_page import claim_key
+from mesh.office.state import load_office
+from mesh.office.venue import create_venue
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.views.config.automerge_document import ConfigFields
 from mesh.views.wristbands.number import wristband_number

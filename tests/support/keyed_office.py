@@ -1,9 +1,9 @@
 """A real office with keyed wristbands, whose devices exchange entries with it by file or by phone."""
 
 from mesh.core.kinds import Role
+from mesh.office.key_rollout import read_key_status
 from mesh.shell.devices.device import open_device
 from mesh.shell.devices.rules_version import announce_rules_version
-from mesh.shell.office.key_rollout import read_key_status
 from tests.support.couriers.site import Office, Phone
 
 

@@ -21,7 +21,7 @@ _PAYMENT_FORMATS = """
 """
 PAYMENT_MODULES = (
     *"reader gateway automerge ddsketch babel nfc".split(),
-    *(f"mesh.{name}" for name in "entries views courier dashboard planning spreadsheets commands".split()),
+    *(f"mesh.{name}" for name in "entries views courier dashboard office formatting spreadsheets commands".split()),
     *(f"mesh.core.{name}" for name in _PAYMENT_FORMATS.split()),
 )
 

@@ -10,7 +10,7 @@ import trio
 
 from gateway.office.cli import serve_office
 from gateway.office.office import Office
-from mesh.shell.join.server import JoinServerOptions
+from mesh.office.join_server import JoinServerOptions
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from tests.support.deadline import DEADLINE_S
 

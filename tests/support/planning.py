@@ -4,7 +4,7 @@ import json
 
 from click.testing import CliRunner
 
-from mesh.commands.exposure import exposure
+from gateway.office.commands.exposure import exposure
 
 
 def run(*arguments):

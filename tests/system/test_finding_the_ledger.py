@@ -8,9 +8,9 @@ from functools import partial
 import pytest
 import trio
 
-from gateway.payouts.connections import find_ledger
+from gateway.office.commands.payout_connections import find_ledger
 from gateway.upstreams.announcements import ledger_service_info
-from mesh.payouts.runs import PayoutRefused
+from mesh.office.payouts.runs import PayoutRefused
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.mdns import open_mdns, own_addresses, register
 from mesh.shell.service.night import live_status

@@ -10,8 +10,8 @@ import pytest
 
 from gateway.guest_page.attempts import FAILURES_IN_A_BURST
 from mesh.core.access_code import access_link
-from mesh.payouts.claim import without_corrected
-from mesh.shell.office.guest_page import GuestPageClient, claim_key
+from mesh.office.payouts.claim import without_corrected
+from mesh.office.payouts.guest_page import GuestPageClient, claim_key
 from tests.support.backends.webhook import write_certificate
 from tests.support.browser.chromium import Chromium
 from tests.support.deadline import DEADLINE_S

@@ -15,11 +15,11 @@ import trio
 from mesh.core.join import JoinRefused
 from mesh.core.join_code import parse_code
 from mesh.errors import PeerError
+from mesh.office.revoke import retire
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.join.client import DeviceMismatch, NoOffice
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.revoke import retire
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.shell.system.lock import lock_directory
 from tests.support.deadline import DEADLINE_S

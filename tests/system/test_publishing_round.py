@@ -5,12 +5,12 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.limits import TRACKED_REPLICAS_MAX
+from mesh.office.publishing import PublishingRound
+from mesh.office.venue import accept_response, create_venue, edit_document, enrol
 from mesh.shell.devices.device import open_device
 from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.office.publishing import PublishingRound
-from mesh.shell.office.venue import accept_response, create_venue, edit_document, enrol
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from tests.support.processes.deployment import HOST
 

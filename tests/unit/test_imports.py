@@ -26,32 +26,30 @@ CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 PURE: Final = tuple(
     """
-    gateway.backends.delivery gateway.backends.event gateway.backends.postgres_tables
-    gateway.backends.sale_event gateway.fiscal.chain
-    gateway.fiscal.formats gateway.fiscal.ordering gateway.fiscal.payments gateway.fiscal.phases gateway.fiscal.receipt
-    gateway.fiscal.records gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.protocol
-    gateway.fiscal.settings gateway.fiscal.state
-    gateway.fiscal.takeover gateway.fiscal_trial.faults
-    gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal
+    gateway.backends.delivery gateway.backends.event gateway.backends.postgres_tables gateway.backends.sale_event
+    gateway.download gateway.download_api gateway.fiscal.chain gateway.fiscal.formats gateway.fiscal.ordering
+    gateway.fiscal.payments gateway.fiscal.phases gateway.fiscal.protocol gateway.fiscal.receipt gateway.fiscal.records
+    gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.settings gateway.fiscal.state
+    gateway.fiscal.takeover gateway.fiscal_trial.faults gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal
     gateway.fiscal_trial.pagination gateway.fiscal_trial.records gateway.fiscal_trial.rendering
-    gateway.fiscal_trial.replay
-    gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
-    gateway.fiscal_trial.settings
-    gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
-    gateway.traders.accounts gateway.traders.bar_nights gateway.traders.book gateway.traders.drafts
-    gateway.traders.figures gateway.traders.statement
-    gateway.download gateway.download_api gateway.forwarding.statements
-    gateway.forward gateway.settlement.accounting mesh.core mesh.device mesh.entries mesh.errors mesh.limits
-    mesh.planning.changes
-    mesh.planning.clone mesh.planning.exposure mesh.planning.analysis mesh.planning.plan mesh.planning.figures
-    mesh.planning.stolen mesh.redaction mesh.replication mesh.spreadsheets mesh.views reader.bank_cards.caisse_ap
-    reader.card reader.display.lines reader.display.panels reader.orders.operations reader.register.escpos
-    reader.register.receipt reader.register.unsent_age reader.screen.page_protocol reader.tap.checkout
-    reader.tap.machine reader.tap.venue_views reader.wristbands.authorisation reader.wristbands.offline_limits
-    reader.wristbands.online_checks mesh.messages reader.payments reader.tap.payment_flow reader.tap.phases
-    reader.tap.staff_actions reader.tap.state reader.wristbands.decline_text reader.wristbands.torn_tap
-    mesh.payouts reader.board.pi_uart reader.board.plan
-    reader.chips.secure_messaging reader.chips.ntag424_layout reader.chips.ntag424_native
+    gateway.fiscal_trial.replay gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources
+    gateway.fiscal_trial.rules gateway.fiscal_trial.settings gateway.fiscal_trial.state gateway.fiscal_trial.tokens
+    gateway.fiscal_trial.vat gateway.fiscal_trial.wire gateway.forward gateway.forwarding.statements
+    gateway.settlement.accounting mesh.core mesh.device mesh.entries mesh.errors mesh.limits mesh.messages
+    mesh.office.cutoff mesh.office.payouts.bank_files mesh.office.payouts.claim mesh.office.payouts.claim_import
+    mesh.office.payouts.commitments mesh.office.payouts.payee mesh.office.payouts.planning mesh.office.payouts.procedure
+    mesh.office.payouts.release mesh.office.payouts.runs mesh.office.payouts.selection mesh.office.payouts.sepa_text
+    mesh.office.planning.analysis mesh.office.planning.changes mesh.office.planning.clone mesh.office.planning.exposure
+    mesh.office.planning.figures mesh.office.planning.plan mesh.office.planning.stolen mesh.office.traders.accounts
+    mesh.office.traders.bar_nights mesh.office.traders.book mesh.office.traders.drafts mesh.office.traders.figures
+    mesh.office.traders.statement mesh.redaction mesh.replication mesh.spreadsheets mesh.views
+    reader.bank_cards.caisse_ap reader.board.pi_uart reader.board.plan reader.card reader.chips.ntag424_layout
+    reader.chips.ntag424_native reader.chips.secure_messaging reader.display.lines reader.display.panels
+    reader.orders.operations reader.payments reader.register.escpos reader.register.receipt reader.register.unsent_age
+    reader.screen.page_protocol reader.tap.checkout reader.tap.machine reader.tap.payment_flow reader.tap.phases
+    reader.tap.staff_actions reader.tap.state reader.tap.venue_views reader.wristbands.authorisation
+    reader.wristbands.decline_text reader.wristbands.offline_limits reader.wristbands.online_checks
+    reader.wristbands.torn_tap
     """.split()
 )
 
@@ -132,7 +130,7 @@ ROWS: Final = (
     ),
     Row(
         ("mesh.shell",),
-        never=("mesh.courier", "mesh.testing", "mesh.planning", "mesh.bench", "mesh.demo", "mesh.commands", "mesh.cli"),
+        never=("mesh.courier", "mesh.testing", "mesh.office", "mesh.bench", "mesh.demo", "mesh.commands", "mesh.cli"),
         reason="the shell carries effects out for any kind of node, and knows none",
     ),
     Row(
@@ -176,15 +174,20 @@ ROWS: Final = (
     ),
     Row(
         ("reader", "gateway", "mesh.shell", "mesh.courier"),
-        never=("mesh.testing", "mesh.planning", "mesh.demo", "mesh.bench"),
+        never=("mesh.testing", "mesh.office.planning", "mesh.demo", "mesh.bench"),
         except_for=("gateway.office",),
         reason="what sells runs without the simulator, the planner, the demo and the bench",
     ),
     Row(
         PRODUCT,
         never=("gateway.office",),
-        except_for=("gateway.office", "mesh.bench"),
-        reason="the office's pages call the same functions as the commands, and nothing builds on them",
+        except_for=("gateway.office", "mesh.bench", "mesh.testing"),
+        reason="only benchmarks and simulators drive the office's front ends",
+    ),
+    Row(
+        ("mesh.office", "mesh.formatting"),
+        never=("click", "mesh.commands", "mesh.cli", "mesh.testing", "mesh.bench", "mesh.demo"),
+        reason="the office's operations serve the commands and the pages alike",
     ),
     Row(
         PRODUCT,
@@ -355,7 +358,7 @@ def test_node_network_and_stores_import_no_payment_code():
 
 @pytest.mark.full
 def test_payment_code_is_found_behind_other_modules():
-    assert "mesh.core.currency" in reachable_from(("mesh.shell.office.manager",))
+    assert "mesh.core.currency" in reachable_from(("mesh.office.manager",))
 
 
 def test_cycle_between_packages_is_found_although_no_two_modules_import_each_other():
@@ -385,7 +388,7 @@ def test_every_package_is_looked_at() -> None:
         ("mesh.device.own_logs", "from mesh.shell.storage.store import RunStore"),
         ("mesh.device.own_logs", "import time"),
         ("mesh.shell.node", "from mesh.courier import bundle"),
-        ("mesh.shell.node", "import mesh.commands.venue"),
+        ("mesh.shell.node", "import gateway.office.commands.venue"),
         ("mesh.cli", "from reader.cli import reader"),
         ("mesh.shell.devices.device", "from mesh.testing import world"),
         ("mesh.demo.cli", "import gateway.settlement"),

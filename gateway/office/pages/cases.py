@@ -10,14 +10,14 @@ import trio
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.replica import Replica
-from mesh.commands.cases_find import search_top_ups
-from mesh.commands.cases_json import Fields, cases_document, history_document, tap_fields
-from mesh.commands.cases_text import decision_lines, describe_operation, top_up_note
+from gateway.office.text.cases import decision_lines, describe_operation, top_up_note
+from gateway.office.text.cases_find import search_top_ups
+from gateway.office.text.cases_json import Fields, cases_document, history_document, tap_fields
 from mesh.core.kinds import Role
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError
-from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.cases import plan_decision, record_decision
+from mesh.office.cases import plan_decision, record_decision
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.cases import stored_cases
 from mesh.shell.service.night import open_holdings
 from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment

@@ -13,15 +13,15 @@ import trio
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
 from gateway.office.pages.overview import render_remedy
-from mesh.commands.night_text import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
+from mesh.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.limits import NIGHTS_MAX
+from mesh.office.manager import open_manager
+from mesh.office.sign_off import check_reason, end_event, resume_event, sign_off
 from mesh.shell.archive.archive import missing_lines
 from mesh.shell.devices.device import Device
-from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.manager import open_manager
-from mesh.shell.office.sign_off import check_reason, end_event, resume_event, sign_off
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.shell.service.night_archive import archive_night, archived_figures
 from mesh.shell.service.night_end import end_night

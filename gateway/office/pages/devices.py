@@ -14,9 +14,9 @@ import trio
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.replica import Replica
-from mesh.commands.keys_text import warning_lines
-from mesh.commands.publish import office_command
-from mesh.commands.revoke_text import preview_lines
+from gateway.office.text.keys import warning_lines
+from gateway.office.text.revoke import preview_lines
+from mesh.commands.unpublished import office_command
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, roles_problem
@@ -25,18 +25,18 @@ from mesh.dashboard.sections import device_state
 from mesh.entries.rules import RULES_INITIAL, RULES_LATEST, RULES_WRITERS
 from mesh.errors import LocalError
 from mesh.limits import JOIN_CSV_BYTES_MAX
-from mesh.shell.join.server import unused_codes
-from mesh.shell.office import revoke as removal
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, Authority, open_authority
-from mesh.shell.office.join_codes import open_office, read_code_records
-from mesh.shell.office.key_rollout import KeyStatus
-from mesh.shell.office.registry_recovery import confirm_moved, recover_from_manager
-from mesh.shell.office.state import load_office
-from mesh.shell.office.venue import build_bootstrap
+from mesh.office import revoke as removal
+from mesh.office.cutoff.plan import CutoffPreset, CutoffRequest
+from mesh.office.cutoff.timeline import build_timeline, cutoff_before
+from mesh.office.join_codes import open_office, read_code_records
+from mesh.office.join_server import unused_codes
+from mesh.office.key_rollout import KeyStatus
+from mesh.office.registry_recovery import confirm_moved, recover_from_manager
+from mesh.office.state import load_office
+from mesh.office.venue import build_bootstrap
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.service.notice_text import roles_text
 from mesh.spreadsheets.devices import read_device_list
-from mesh.views.cutoff.plan import CutoffPreset, CutoffRequest
-from mesh.views.cutoff.timeline import build_timeline, cutoff_before
 from mesh.views.night.undelivered import locate_devices
 from mesh.web.qr import qr_svg
 

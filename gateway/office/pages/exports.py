@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 from gateway.office.handlers import Download, Routes, Visit
 from mesh.errors import LocalError
-from mesh.shell.office.payouts import prepare_directory
+from mesh.office.payouts.directory import prepare_directory
 
 EXPORTS_DIRECTORY: Final = "exports"
 

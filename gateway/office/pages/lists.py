@@ -8,22 +8,22 @@ from typing import Final
 
 import trio
 
+from gateway.office.commands.catalogue import product_row
+from gateway.office.commands.staff import describe_staff_changes
+from gateway.office.commands.stock import delivered_rows, movement_rows, read_quantities, unknown_bar_warnings
 from gateway.office.confirmations import list_versions
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from mesh.commands.catalogue import product_row
+from gateway.office.text.office_warnings import chip_amount_lines
 from mesh.commands.list_import import ImportDialogue
-from mesh.commands.office_warnings import chip_amount_lines
 from mesh.commands.price_import import preview_prices
-from mesh.commands.staff import describe_staff_changes
-from mesh.commands.stock import delivered_rows, movement_rows, read_quantities, unknown_bar_warnings
 from mesh.core.kinds import SELLING, Lane
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, STAFF_CSV_BYTES_MAX, STOCK_CSV_BYTES_MAX
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.shell.office.ledger_link import THE_LEDGER
-from mesh.shell.office.lists import plan_delivery, plan_staff, record_delivery, record_prices, record_staff
-from mesh.shell.office.state import OfficeState, load_office
+from mesh.office.ledger_link import THE_LEDGER
+from mesh.office.lists import plan_delivery, plan_staff, record_delivery, record_prices, record_staff
+from mesh.office.state import OfficeState, load_office
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.spreadsheets.staff import read_staff
 
 _SENDING: Final = "The table shows which bars have confirmed it."

@@ -10,24 +10,24 @@ from dataclasses import replace
 from datetime import date
 from typing import Final
 
+from gateway.office.commands.payout_connections import connect_office
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
-from gateway.payouts import reports
-from gateway.payouts.connections import connect_office
+from gateway.office.text import payouts as reports
 from gateway.upstreams.settlement import SettlementAddress, parse_upstream
 from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX
-from mesh.payouts.bank_files import make_debtor
-from mesh.payouts.payee import format_iban
-from mesh.payouts.planning import REASON_TEXTS, event_config, plan_run
-from mesh.payouts.procedure import cancel_run, export_run, record_returns, sign_run
-from mesh.payouts.release import Exporter, ExportOptions
-from mesh.payouts.runs import find_runs, select_by_id, select_run, short_id, total_minor
-from mesh.payouts.selection import ClaimStatus
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.office.claims import Claims, open_claims
-from mesh.shell.office.payouts import DirectoryOffice, write_bank_files
+from mesh.office.payouts.bank_files import make_debtor
+from mesh.office.payouts.claims import Claims, open_claims
+from mesh.office.payouts.directory import DirectoryOffice, write_bank_files
+from mesh.office.payouts.payee import format_iban
+from mesh.office.payouts.planning import REASON_TEXTS, event_config, plan_run
+from mesh.office.payouts.procedure import cancel_run, export_run, record_returns, sign_run
+from mesh.office.payouts.release import Exporter, ExportOptions
+from mesh.office.payouts.runs import find_runs, select_by_id, select_run, short_id, total_minor
+from mesh.office.payouts.selection import ClaimStatus
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
 from mesh.shell.service.notice_text import unix_ms
 from mesh.views.night.holdings import Holdings

@@ -9,14 +9,14 @@ from gateway.office.handlers import Download, Page, Routes, Submission, Visit
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
 from gateway.office.sales_reader import Sales
-from gateway.settlement.accounting.takings import sum_takings
 from gateway.settlement.reports import takings_report
 from mesh.core.csv_export import encode_csv
-from mesh.payouts.planning import event_config
-from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.office.payouts.planning import event_config
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.views.night.provisional import find_finality
 from mesh.views.reports.labels import product_title, register_labels
+from mesh.views.sales.takings import sum_takings
 
 routes = Routes()
 

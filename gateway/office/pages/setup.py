@@ -13,11 +13,11 @@ import trio
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.office import BACKUP_PENDING_FILE
-from mesh.commands.default_venue import remember_venue
 from mesh.errors import LocalError
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_FILE
-from mesh.shell.office.settings import new_event_fields
-from mesh.shell.office.venue import create_venue
+from mesh.office.location import remember_venue
+from mesh.office.settings import new_event_fields
+from mesh.office.venue import create_venue
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_FILE
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.lock import lock_directory
 

@@ -13,15 +13,16 @@ from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import parse_night
 from gateway.office.pages.exports import export_directory, list_exports
 from gateway.office.pages.payouts import parse_day, today
-from gateway.traders import actions, drafts, text
-from gateway.traders.bar_nights import BarNightReader
-from gateway.traders.book import TraderBook, payment_id
-from gateway.traders.figures import amount_due
-from gateway.traders.office import Presentation, TraderOffice, local_day, open_trader_office
 from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
-from mesh.payouts.planning import event_config
-from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.office.payouts.planning import event_config
+from mesh.office.traders import actions, drafts
+from mesh.office.traders import text as text
+from mesh.office.traders.bar_nights import BarNightReader
+from mesh.office.traders.book import TraderBook, payment_id
+from mesh.office.traders.figures import amount_due
+from mesh.office.traders.office import Presentation, TraderOffice, local_day, open_trader_office
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.translations import LANGUAGES, load_catalogue
 from mesh.views.reports.labels import register_labels

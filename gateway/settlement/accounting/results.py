@@ -9,6 +9,7 @@ from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import Account
 from mesh.core.entry import Position
 from mesh.core.kinds import Operation
+from mesh.views.sales.takings import amount_owed
 from mesh.views.wristbands.losses import LossAccount, LossReason
 
 
@@ -166,11 +167,6 @@ class DeviceSales:
     @property
     def owed_minor(self) -> int:
         return amount_owed(self.sold_minor, self.back_minor, self.vouchers_minor)
-
-
-def amount_owed(sold_minor: int, refunded_minor: int, vouchers_minor: int) -> int:
-    """Return the amount that the venue owes a trader, who has already collected cash and card payments."""
-    return sold_minor - refunded_minor + vouchers_minor
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Reads each register's shifts (:mod:`mesh.views.sales`), one register at a time, from the ledger or from other logs.
+"""Reads each register's shifts (:mod:`mesh.views.sales`), one register at a time, from the ledger.
 
 The ledger decides which taps are posted, so that the wristband account of every bar matches its venue sales.
 """
@@ -6,9 +6,9 @@ The ledger decides which taps are posted, so that the wristband account of every
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import Final
 
 from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.ingest import BAD_SIGNATURE
@@ -16,84 +16,23 @@ from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rebuild import TAP_RULES_VERSION, is_posted_since
 from gateway.settlement.accounting.rows import LedgerRows
-from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import EntryBatch, Fields, Genesis
+from mesh.core.chain import Fields
 from mesh.core.codec import decode_all_validated
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.definition import InvalidEntry
-from mesh.entries.fields import BODY, KIND
-from mesh.entries.table import DEFINITIONS, validation_error
-from mesh.entries.till import ClosingTotals
+from mesh.entries.fields import KIND
+from mesh.entries.table import validation_error
 from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.registers import posted_entries
 from mesh.views.night.scope import Scope
-from mesh.views.night.wristbands import TapReader, examine_wristbands
-from mesh.views.register.day import BusinessDay
-from mesh.views.register.night_days import part_in_night
-from mesh.views.register.replay import replay_days
-from mesh.views.sales.journal import Journal, JournalRecord
-from mesh.views.sales.log_order import RegisterLog, money_logs, money_logs_by_id
+from mesh.views.night.shifts import (
+    POSTED_KINDS,
+    RegisterShift,
+    register_shifts,
+)
+from mesh.views.sales.log_order import money_logs
 
-_POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT, Kind.ADJUSTMENT, Kind.CARD_REFUND})
 _VALIDATED_ON_ARRIVAL: Final = frozenset({Kind.TAP, Kind.SALE})
 _PAGE_ENTRIES: Final = 2000
-
-
-class RegisterShift(NamedTuple):
-    register: DeviceCertificate
-    day: BusinessDay
-    signed: ClosingTotals | None
-    """The totals of the Z report; None while the shift is open."""
-    records: Sequence[JournalRecord]
-    """The open shift also has those of :meth:`Journal.unposted`, for all shifts."""
-
-
-def register_shifts(
-    register: DeviceCertificate, logs: Sequence[RegisterLog], entries: Iterable[Fields], scope: Scope
-) -> Iterator[RegisterShift]:
-    """Post a register's entries, and yield the shifts that have records within `scope`."""
-    journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of)
-    for day, signed, all_records in replay_days(logs, entries, journal):
-        part, records = part_in_night(day, all_records, scope.night)
-        unposted = (
-            [record for record in journal.unposted() if scope.night in {None, record.night}] if signed is None else []
-        )
-        if records or unposted:
-            yield RegisterShift(register, part, signed, [*records, *unposted])
-
-
-def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
-    """Yield the shifts that the ledger would have with the logs of a device or an archive."""
-    unposted = examine_wristbands(holdings, TapReader(holdings)).unposted
-
-    def entries(log_id: bytes) -> Iterator[Fields]:
-        batches = holdings.batches(log_id, 1, ENTRY_SEQ_MAX)
-        return journal_entries(batches, holdings.geneses[log_id], unposted.get(log_id, {}), holdings.views.root)
-
-    for device in holdings.views.devices.all():
-        if device.roles & SELLING:
-            logs = money_logs_by_id(holdings.views.closes.money_logs(device.serial), holdings.geneses)
-            yield from register_shifts(device, logs, chain.from_iterable(entries(log.log_id) for log in logs), scope)
-
-
-def journal_entries(
-    batches: Iterable[EntryBatch], genesis: Genesis, unposted: Collection[bytes], root: VenueRoot
-) -> Iterator[Fields]:
-    """Yield the entries of a money log that the ledger's journal posts. `unposted` has id prefixes to leave out."""
-    for fields in posted_entries(batches, genesis, unposted):
-        if fields[KIND] == Kind.TAP or (fields[KIND] in _POSTED_KINDS and _is_valid(fields, genesis, root)):
-            yield fields
-
-
-def _is_valid(fields: Fields, genesis: Genesis, root: VenueRoot) -> bool:
-    try:
-        DEFINITIONS[fields[KIND]].read_valid(fields[BODY], genesis, root)
-    except InvalidEntry:
-        return False
-    return True
 
 
 class SalesJournalReader:
@@ -137,7 +76,7 @@ class SalesJournalReader:
             yield [
                 fields
                 for fields, data in zip(decode_all_validated(kept), kept, strict=True)
-                if fields[KIND] in validated or (fields[KIND] in _POSTED_KINDS and self._is_valid(log, data))
+                if fields[KIND] in validated or (fields[KIND] in POSTED_KINDS and self._is_valid(log, data))
             ]
 
     def _pages(self, log: LedgerLog) -> Iterator[Iterable[tuple[bytes, bytes]]]:

@@ -28,7 +28,7 @@ from gateway.settlement.accounting.rebuild import (
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.replica import LedgerReplica
 from gateway.settlement.accounting.rows import LedgerRows, OrderRow, RefusedForkRow
-from gateway.settlement.accounting.sales_journal import RegisterShift, SalesJournalReader
+from gateway.settlement.accounting.sales_journal import SalesJournalReader
 from gateway.settlement.accounting.stock import LedgerStock, ProductStock, ShopOrderRequest, read_movements
 from gateway.settlement.accounting.takings import TakingsReport, compute_takings
 from gateway.settlement.accounting.usage import heads_that_fit
@@ -50,6 +50,7 @@ from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import WHOLE_EVENT, Scope
+from mesh.views.night.shifts import RegisterShift
 from mesh.views.register.sales import product_names
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.caps import CapViolation

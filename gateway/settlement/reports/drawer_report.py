@@ -9,7 +9,7 @@ from gateway.settlement.accounting.drawers import register_drawers
 from gateway.settlement.accounting.results import TillCash
 from gateway.settlement.accounting.takings import ShiftTotals, TakingsReport
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
-from mesh.commands.table import format_section, format_table, join_sections
+from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.views.reports.labels import register_labels
 
 _OPTIONAL_COLUMNS: Final = ("Rounding", "Cash in", "Cash out")

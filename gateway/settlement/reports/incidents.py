@@ -20,9 +20,9 @@ from gateway.settlement.accounting.results import (
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.report import LISTED_MAX
-from mesh.commands.labels import operation_label
-from mesh.commands.table import format_table
 from mesh.entries.reasons import describe_reason
+from mesh.formatting.labels import operation_label
+from mesh.formatting.table import format_table
 from mesh.limits import ACCUSATIONS_PER_READER_MAX, ENTRY_SEQ_MAX
 from mesh.views.config.document import VenueConfig
 from mesh.views.reports.labels import LOSS_LABELS

@@ -18,8 +18,8 @@ from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.drawer_report import drawer_lines
 from gateway.settlement.reports.report import LISTED_MAX, total_risk
 from gateway.settlement.reports.takings_report import REFUNDS_NOTE, adjustment_lines, deposit_lines
-from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.certificate import DeviceCertificate
+from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.shell.service.status_text import format_duration
 from mesh.views.config.document import VenueConfig

@@ -8,17 +8,17 @@ from dataclasses import dataclass, fields
 from functools import partial
 
 from gateway.settlement.accounting.ledger import Account
-from gateway.settlement.accounting.takings import sum_takings
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.amount_table import MoneyFormat
 from gateway.settlement.reports.report import LISTED_MAX, total_risk
-from mesh.commands.table import format_section, format_table, join_sections
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
+from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.provisional import Finality
 from mesh.views.register.sales import format_plain_amount
+from mesh.views.sales.takings import sum_takings
 from mesh.views.wristbands.payouts import PayoutState
 
 

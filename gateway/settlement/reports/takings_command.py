@@ -11,7 +11,6 @@ from pathlib import Path
 
 import click
 
-from gateway.settlement.accounting.sales_journal import stored_shifts
 from gateway.settlement.accounting.takings import TakingsReport, compute_takings
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.opening import locate_ledger
@@ -19,10 +18,10 @@ from gateway.settlement.reports import takings_report
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_source, source_options
-from mesh.commands.table import join_sections
 from mesh.core.csv_export import encode_csv
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
+from mesh.formatting.table import join_sections
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -31,6 +30,7 @@ from mesh.views.lists.staff import cashier_names
 from mesh.views.night.holdings import Holdings, LogExtents
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import Scope, find_scope
+from mesh.views.night.shifts import stored_shifts
 from mesh.views.register.sales import format_plain_amount, product_names
 
 

@@ -21,8 +21,7 @@ from typing import Any, Final, TypeAlias
 
 import cbor2
 
-from gateway.settlement.accounting.sales_journal import journal_entries
-from gateway.settlement.accounting.takings import SUMMED_FIELDS, Takings, TakingsReport, add_records, sum_takings
+from gateway.settlement.accounting.takings import TakingsReport, add_records
 from gateway.settlement.reports.takings_report import start_of_hour
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
@@ -33,11 +32,13 @@ from mesh.entries.tap_body import peek_tap
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import NightIndex
+from mesh.views.night.shifts import journal_entries
 from mesh.views.register.sales import ProductNameLookup
 from mesh.views.sales.journal import Journal, JournalRecord, post_shifts
 from mesh.views.sales.log_order import money_logs_by_id
 from mesh.views.sales.postings import Posting, SalesAccount
 from mesh.views.sales.sale_reader import read_sale
+from mesh.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
 from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
 
 _FORMAT: Final = 1

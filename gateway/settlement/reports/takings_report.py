@@ -8,19 +8,20 @@ from datetime import datetime
 from functools import cache, partial
 from typing import Final
 
-from gateway.settlement.accounting.takings import ProductTotals, Takings, TakingsReport, sum_takings
+from gateway.settlement.accounting.takings import ProductTotals, TakingsReport
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
-from mesh.commands.inspection import format_time
 from mesh.commands.sales_table import format_sales
-from mesh.commands.table import format_section, join_sections
 from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
+from mesh.formatting.labels import format_time
+from mesh.formatting.table import format_section, join_sections
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.day import AdjustmentGroup
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
 from mesh.views.register.z_report import CREDIT_LABELS
 from mesh.views.reports.labels import cashier_label, product_title, rate_title, register_labels
+from mesh.views.sales.takings import Takings, sum_takings
 from mesh.views.sales.totals import SalesTotal
 from mesh.views.wristbands.number import wristband_number
 

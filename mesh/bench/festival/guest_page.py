@@ -25,9 +25,9 @@ from mesh.bench.festival.venue import Venue, enrol_new_registers
 from mesh.core.access_code import access_code
 from mesh.core.chain import encode_batch
 from mesh.demo.event import LOOPBACK
+from mesh.office.manager import open_manager
+from mesh.office.state import OfficeState
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.office.manager import open_manager
-from mesh.shell.office.state import OfficeState
 from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.system.files import write_new_file
 from mesh.views.wristbands.number import wristband_number

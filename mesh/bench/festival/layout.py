@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 
 REFERENCE_SALES: Final = 400_000
 REFERENCE_READERS: Final = 200

@@ -31,9 +31,9 @@ from mesh.bench.festival.programs import (
 from mesh.bench.festival.run import Report, prepare_festival
 from mesh.bench.machine import describe_machine
 from mesh.demo.event import LOOPBACK
-from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.manager import open_manager
-from mesh.shell.office.registry_recovery import confirm_moved
+from mesh.office.manager import open_manager
+from mesh.office.registry_recovery import confirm_moved
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.storage.store import REPLICA_FILE
 
 _PAGES: Final = (

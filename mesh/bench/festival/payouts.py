@@ -20,13 +20,13 @@ from mesh.bench.machine import describe_machine
 from mesh.core.kinds import SELLING
 from mesh.demo.event import LOOPBACK
 from mesh.limits import TABLE_ROWS_MAX
-from mesh.payouts.payable import assess_payable
-from mesh.payouts.planning import entry_reader
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.office.registry_recovery import confirm_moved
+from mesh.office.payouts.planning import entry_reader
+from mesh.office.registry_recovery import confirm_moved
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.views.night.nights import current_night, find_nights
+from mesh.views.payable import assess_payable
 
 SALES_PER_CLAIM: Final = 10
 _DEBTOR: Final = ("--name", "Riverside", "--iban", "DE89370400440532013000")

@@ -29,7 +29,7 @@ from mesh.bench.sync import measure_sync
 from mesh.bench.tap import TapWorkload, measure_tap
 from mesh.bench.workload import WorkloadSize
 from mesh.errors import LocalError
-from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 Report = Callable[[str], None]
 

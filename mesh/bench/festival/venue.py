@@ -13,7 +13,10 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.office.manager import open_manager
+from mesh.office.venue import accept_response, create_venue, repeat_response
 from mesh.shell.devices.device import Device
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import (
     CERTIFICATE_FILE,
@@ -26,9 +29,6 @@ from mesh.shell.identity.keys import (
     read_device_certificates,
     write_certificate,
 )
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, Authority, open_authority
-from mesh.shell.office.manager import open_manager
-from mesh.shell.office.venue import accept_response, create_venue, repeat_response
 from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.views.config.automerge_document import ConfigFields
 from mesh.views.config.document import VenueConfig

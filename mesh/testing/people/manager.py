@@ -13,20 +13,20 @@ from typing import TYPE_CHECKING, cast
 
 from click.testing import CliRunner
 
-from mesh.commands.exposure import exposure
+from gateway.office.commands.exposure import exposure
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.errors import LocalError
-from mesh.shell.office.approvals import find_open_approvals
-from mesh.shell.office.device_history import read_history
+from mesh.office.approvals import find_open_approvals
+from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest, plan_cutoff
+from mesh.office.device_history import read_history
 from mesh.testing.people.counter import Counters
 from mesh.testing.people.station import Station, complete
 from mesh.testing.people.truth import Guest, Wristband, euros
 from mesh.testing.people.venue import PER_TAP_CAP, Layout
-from mesh.views.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest, plan_cutoff
 from mesh.views.night.cases import HeldCases
 from mesh.views.wristbands.account import index_by_record_read, walk_branch
 from mesh.views.wristbands.cases import Branch, branch_name, cases_of, find_cases

@@ -12,9 +12,10 @@ from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
+from mesh.office.cutoff.plan import plan_cutoff
+from mesh.office.device_history import read_history
 from mesh.replication.frontier import Segment
 from mesh.shell.devices.key_distribution import distribute_keys, rotate
-from mesh.shell.office.device_history import read_history
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
@@ -22,7 +23,6 @@ from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.coroutines import wait_for
 from mesh.testing.virtual.store import MemoryStore
 from mesh.views.config.automerge_document import BadEdit, ConfigEdit, make_change
-from mesh.views.cutoff.plan import plan_cutoff
 
 COMMIT_POLL_S: Final = 0.02
 PUBLISH_TIMEOUT_S: Final = 10.0

@@ -6,7 +6,7 @@ from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.replication.events import BatchImported
-from mesh.shell.office.authority import open_authority
+from mesh.shell.identity.authority import open_authority
 from tests.support.couriers.site import CASH_SALE
 from tests.support.factory import LogWriter, Venue
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from mesh.core.enrolment import make_response
 from mesh.core.kinds import Role
+from mesh.shell.identity.authority import Authority
 from mesh.shell.identity.enrolment import install_certificate, make_device, validate_response
 from mesh.shell.identity.keys import Identity, load_identity
-from mesh.shell.office.authority import Authority
 
 
 def enrol(authority: Authority, directory: Path, name: str, *roles: Role) -> Identity:

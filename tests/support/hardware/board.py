@@ -10,7 +10,7 @@ from threading import Thread
 import trio
 from click.testing import CliRunner
 
-from mesh.shell.join.server import JoinServerOptions, serve_joins
+from mesh.office.join_server import JoinServerOptions, serve_joins
 from mesh.shell.net.network import Endpoint
 from reader.board.cli import board
 from reader.board.machine import Machine

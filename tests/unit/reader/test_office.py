@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 import trio
 
-from mesh.shell.office.key_rollout import KeysRefused, turn_on
+from mesh.office.key_rollout import KeysRefused, turn_on
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
 from reader.chips.ntag424 import Ntag424Chip

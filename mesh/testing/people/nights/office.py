@@ -8,13 +8,13 @@ from mesh.core.kinds import Kind
 from mesh.device.closing import archive_drafts
 from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
-from mesh.shell.office.device_history import read_history
-from mesh.shell.office.sign_off import end_event, sign_off
+from mesh.office.cutoff.plan import CutoffPreset, plan_cutoff
+from mesh.office.device_history import read_history
+from mesh.office.sign_off import end_event, sign_off
 from mesh.testing.people.nights.observers import Observer
 from mesh.testing.people.nights.site import Reader, Site, holder
 from mesh.testing.people.nights.truth import Archive, Close, WriteOff
 from mesh.testing.people.station import complete
-from mesh.views.cutoff.plan import CutoffPreset, plan_cutoff
 from mesh.views.night.nights import find_nights
 from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
 

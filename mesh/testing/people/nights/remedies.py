@@ -10,7 +10,7 @@ import shlex
 from itertools import count
 from typing import Final
 
-from mesh.commands.night_sign_off import close_for, write_off
+from gateway.office.commands.night_sign_off import close_for, write_off
 from mesh.testing.people.nights.observers import Observer
 from mesh.testing.people.nights.office import Office
 from mesh.testing.people.nights.site import Reader, Site

@@ -15,16 +15,16 @@ from stdnum import iban
 from mesh.core.kinds import SELLING, Kind, Operation
 from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
-from mesh.payouts.bank_files import Debtor
-from mesh.payouts.claim import Claim
-from mesh.payouts.commitments import Commitments
-from mesh.payouts.payee import Payee
-from mesh.payouts.planning import plan_run
-from mesh.payouts.procedure import cancel_run, confirm_run, export_run, record_returns, sign_run
-from mesh.payouts.release import Exporter, ExportOptions
-from mesh.payouts.runs import Run, find_runs
-from mesh.payouts.selection import Decision, StoredClaim
-from mesh.shell.office.sign_off import end_event, sign_off
+from mesh.office.payouts.bank_files import Debtor
+from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.commitments import Commitments
+from mesh.office.payouts.payee import Payee
+from mesh.office.payouts.planning import plan_run
+from mesh.office.payouts.procedure import cancel_run, confirm_run, export_run, record_returns, sign_run
+from mesh.office.payouts.release import Exporter, ExportOptions
+from mesh.office.payouts.runs import Run, find_runs
+from mesh.office.payouts.selection import Decision, StoredClaim
+from mesh.office.sign_off import end_event, sign_off
 from mesh.testing.people.counter import NO_MISHAP
 from mesh.testing.people.evening import PAYOUT, Evening, Step
 from mesh.testing.people.payouts.desk import Crash, Desk

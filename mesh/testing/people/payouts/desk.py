@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, cast
 from mesh.core.kinds import Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.errors import LocalError
-from mesh.payouts.procedure import Entries, Heads
+from mesh.office.payouts.procedure import Entries, Heads
 from mesh.testing.people.station import Station
 from mesh.testing.people.venue import Venue
 

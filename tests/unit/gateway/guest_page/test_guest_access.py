@@ -10,10 +10,10 @@ from gateway.guest_page.attempts import FAILURES_IN_A_BURST, SECONDS_PER_FAILURE
 from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.cli import guest_page
 from gateway.guest_page.settings import read_page_settings
-from mesh.commands.venue import venue
+from gateway.office.commands.venue import venue
 from mesh.core.access_code import access_link
 from mesh.errors import LocalError
-from mesh.shell.office.guest_page import office_token
+from mesh.office.payouts.guest_page import office_token
 from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, Guest, create_office
 

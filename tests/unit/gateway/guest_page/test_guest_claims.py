@@ -5,11 +5,11 @@ import pytest
 from gateway.guest_page import office_api
 from mesh.entries.bank_payout import ReversalReason
 from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
-from mesh.payouts.claim import without_corrected
-from mesh.payouts.payee import Payee
-from mesh.shell.office import guest_page as client_module
-from mesh.shell.office.authority import create_authority
-from mesh.shell.office.guest_page import GuestPageClient, GuestPageError, claim_key
+from mesh.office.payouts import guest_page as client_module
+from mesh.office.payouts.claim import without_corrected
+from mesh.office.payouts.guest_page import GuestPageClient, GuestPageError, claim_key
+from mesh.office.payouts.payee import Payee
+from mesh.shell.identity.authority import create_authority
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 
 

@@ -11,7 +11,7 @@ from gateway.office.charts import chart_by_hour
 from gateway.office.pages import payouts
 from mesh.core.kinds import Kind
 from mesh.entries.till import TillAction, TillBody
-from mesh.shell.office.payouts import DirectoryOffice
+from mesh.office.payouts.directory import DirectoryOffice
 from mesh.shell.service.night_archive import ARCHIVED_FILE
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.views.wristbands.number import wristband_number
@@ -197,7 +197,7 @@ def test_claims_are_imported_paid_and_returned(tmp_path, monkeypatch):
     with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
         desk = Desk(event)
         desk.receive_logs()
-        monkeypatch.setattr("mesh.payouts.planning.has_ledger", lambda views: True)
+        monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
         office = DirectoryOffice(desk.venue, lambda: None, desk.ledger_heads)
         monkeypatch.setattr(payouts, "connect_office", lambda *_: office)
         rows = f"wristband,name,iban\n{desk.number},<i>Ann,{IBAN}\n{desk.number},Bob,{OTHER_IBAN}\n".encode()

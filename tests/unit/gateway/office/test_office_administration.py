@@ -11,8 +11,8 @@ from click.testing import CliRunner
 
 from gateway.office.pages.overview import render_remedy
 from mesh.cli import main
-from mesh.shell.office.settings import new_event_fields
-from mesh.shell.office.venue import create_venue
+from mesh.office.settings import new_event_fields
+from mesh.office.venue import create_venue
 from mesh.views.night.remedies import Remedies
 from mesh.web.markup import render
 from tests.support.office import running_office

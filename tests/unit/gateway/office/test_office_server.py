@@ -11,9 +11,9 @@ from gateway.office.form_data import BadForm, parse_form
 from gateway.office.handlers import Action, Done, Download
 from gateway.office.pages import ROUTES
 from gateway.office.server import BODY_BYTES_MAX
-from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.shell.office.settings import new_event_fields
-from mesh.shell.office.venue import create_venue
+from mesh.office.settings import new_event_fields
+from mesh.office.venue import create_venue
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.lock import StoreInUse, lock_directory, share_directory
 from tests.support.deadline import DEADLINE_S
 from tests.support.office import running_office

@@ -11,8 +11,8 @@ import trio
 from gateway.office import replica
 from gateway.office.replica import Loader, StillLoading
 from mesh.core.kinds import Role
-from mesh.shell.office.settings import new_event_fields
-from mesh.shell.office.venue import create_venue
+from mesh.office.settings import new_event_fields
+from mesh.office.venue import create_venue
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.storage.stored_state import open_stored_state

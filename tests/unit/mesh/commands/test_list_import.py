@@ -14,8 +14,8 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.limits import STAFF_CSV_BYTES_MAX
-from mesh.shell.office.manager import open_manager
-from mesh.shell.office.state import load_office
+from mesh.office.manager import open_manager
+from mesh.office.state import load_office
 from mesh.spreadsheets.prices import read_prices
 from reader.program.stall import make_stall
 from tests.support.processes.terminal import on_terminal

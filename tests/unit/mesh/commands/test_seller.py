@@ -4,11 +4,11 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from gateway.office.commands.venue import venue
 from mesh.commands.list_import import ImportDialogue
-from mesh.commands.venue import venue
+from mesh.office.seller import seller_changes, vat_number_warning
+from mesh.office.venue import edit_document
 from mesh.shell.doctor.checks import ExaminedDevice
-from mesh.shell.office.seller import seller_changes, vat_number_warning
-from mesh.shell.office.venue import edit_document
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit
 from mesh.views.config.seller import missing_seller_warning
 from reader.program.stall_setup import StallSetup, create_stall, update_stall

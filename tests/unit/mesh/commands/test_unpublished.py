@@ -11,10 +11,10 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from gateway.office.commands.publish import sync_with_devices
 from mesh.cli import main
 from mesh.commands import options
-from mesh.commands.publish import sync_with_devices
-from mesh.shell.office.venue import edit_document
+from mesh.office.venue import edit_document
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.lock import share_directory
 from mesh.views.config.automerge_document import ConfigEdit
@@ -61,7 +61,7 @@ def template(tmp_path_factory):
 
 @pytest.fixture
 def event(template, tmp_path, monkeypatch):
-    monkeypatch.setattr("mesh.shell.office.publishing._FIRST_S", 0)
+    monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.chdir(shutil.copytree(template, tmp_path / "office"))
     office("venue moved")

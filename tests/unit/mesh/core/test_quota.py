@@ -21,11 +21,11 @@ from mesh.core.online_check import CheckRequest
 from mesh.core.quota import DEFERRED_PER_LANE_MAX
 from mesh.entries.automerge_change import Change
 from mesh.entries.wristband_record import record_hash
+from mesh.office.revoke import CutoffPosition, revoke
 from mesh.replication.anti_entropy import bucket_logs
 from mesh.replication.frontier import Frontier
 from mesh.replication.messages import FrontierPart, Want, encode_message
 from mesh.shell.devices.device import QuotaExhausted, open_device
-from mesh.shell.office.revoke import CutoffPosition, revoke
 from mesh.shell.service.status import status_on_disk
 from mesh.views.config.causal_closure import ExclusionReason, causal_closure
 from reader.program.closing import announce_closing, announce_opening

@@ -7,7 +7,7 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.core.text import LineDecoder
-from mesh.planning.plan_file import EXAMPLE, read_plan
+from mesh.office.planning.plan_file import EXAMPLE, read_plan
 from mesh.shell.identity.keys import load_identity, load_private_key
 from mesh.shell.net.tls import server_context
 from mesh.shell.service.settings import SETTINGS_FILE, read_settings

@@ -6,7 +6,7 @@ import pytest
 
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Role
-from mesh.shell.office.authority import open_authority
+from mesh.shell.identity.authority import open_authority
 from tests.support.couriers.site import Office, Phone
 from tests.support.couriers.zones import BUDGET, Site, has_entry, store
 from tests.support.factory import LogWriter, Venue, Wristband

@@ -17,7 +17,7 @@ from mesh.errors import PeerError
 from mesh.limits import PARCEL_BYTES_MAX
 from mesh.shell.devices.key_distribution import distribute_missing_keys, rotate
 from mesh.shell.devices.sealed_keys import decrypt_keys
-from mesh.shell.office.authority import open_authority
+from mesh.shell.identity.authority import open_authority
 from mesh.shell.service.status import StatusReporter
 from tests.support.couriers.site import CASH_SALE, Office, Phone
 from tests.support.factory import Venue

@@ -3,7 +3,7 @@
 import trio
 import trio.testing
 
-from mesh.shell.join import server
+from mesh.office import join_server as server
 from mesh.shell.net.network import Endpoint
 from tests.support.devices.joining import LOOPBACK, OpenOffice, RecordedOutput, make_event
 

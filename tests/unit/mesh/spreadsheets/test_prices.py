@@ -15,7 +15,7 @@ from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.sale import DiscountReason, LineKind
 from mesh.errors import LocalError, PeerError
 from mesh.limits import PRODUCTS_MAX
-from mesh.shell.office.lists import assign_numbers
+from mesh.office.lists import assign_numbers
 from mesh.spreadsheets.prices import BadPrices, read_prices
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vat import net_amount, net_amounts

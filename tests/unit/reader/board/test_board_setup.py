@@ -9,7 +9,7 @@ import pytest
 from gateway.fiscal.setup import key_path
 from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
-from mesh.shell.office.join_codes import open_office
+from mesh.office.join_codes import open_office
 from mesh.shell.service.settings import MACHINE_FILE_VARIABLE, read_settings
 from mesh.shell.system.lock import lock_directory
 from reader.board import access_point, kiosk

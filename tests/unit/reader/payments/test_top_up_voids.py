@@ -6,12 +6,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from mesh.commands.labels import operation_label
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import RECORD_BYTES
+from mesh.formatting.labels import operation_label
 from mesh.views.register.day import business_days
 from mesh.views.register.z_report import ReportHeading, z_report_lines
 from mesh.views.wristbands.top_up_voids import is_top_up_void

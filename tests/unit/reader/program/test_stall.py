@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from mesh.core.currency import Currency
+from mesh.office.state import load_office
 from mesh.shell.doctor import network
 from mesh.shell.doctor.checks import ExaminedDevice, Severity
-from mesh.shell.office.state import load_office
 from mesh.shell.service.settings import BadSettings
 from mesh.spreadsheets.prices import read_prices
 from reader.program import stall

@@ -14,7 +14,7 @@ from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.core.revocation import parse_revocation
 from mesh.entries.wristband_record import record_hash
 from mesh.limits import CHECK_TIMEOUT_S
-from mesh.shell.office.approvals import find_open_approvals
+from mesh.office.approvals import find_open_approvals
 from mesh.views.wristbands.number import wristband_number
 from reader.tap.events import TapNotice
 from reader.tap.machine import ORDER_TIMEOUT_S

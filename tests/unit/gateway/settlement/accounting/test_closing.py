@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 
 from gateway.settlement.accounting.ledger import Account
-from gateway.settlement.accounting.takings import TakingsReport, sum_takings
+from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.audit import audit
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
@@ -40,6 +40,7 @@ from mesh.entries.wristband_record import record_hash
 from mesh.shell.service.status_text import format_duration
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL
+from mesh.views.sales.takings import sum_takings
 from mesh.views.wristbands.number import wristband_number
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder

@@ -10,8 +10,8 @@ from nacl.signing import VerifyKey
 
 from mesh.core.kinds import Role
 from mesh.core.signing import Domain
+from mesh.shell.identity.authority import create_authority
 from mesh.shell.identity.keys import KeysDoNotMatch, NotEnrolled, create_key_file, load_identity, load_signer
-from mesh.shell.office.authority import create_authority
 from mesh.shell.system.files import AlreadyExists, CannotRead, KeyFileExposed, read_file, write_new_file
 from tests.support.devices.enrolment import enrol
 

@@ -14,9 +14,9 @@ from pkcs11.types import SignMixin
 
 from mesh.core.kinds import Role
 from mesh.shell.identity import pkcs11
+from mesh.shell.identity.authority import create_authority
 from mesh.shell.identity.keys import TwoLogKeys, load_identity
 from mesh.shell.identity.pkcs11_uri import BadTokenUri, TokenUri, parse_token_uri
-from mesh.shell.office.authority import create_authority
 from mesh.shell.system.files import KeyFileExposed
 from tests.support.devices.enrolment import enrol
 

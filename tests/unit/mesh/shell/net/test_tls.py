@@ -13,9 +13,9 @@ import trio.testing
 
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
+from mesh.shell.identity.authority import create_authority, open_authority
 from mesh.shell.net.tls import HandshakeRefused, SilentDisconnect, client_context, handshake, server_context
 from mesh.shell.net.tls_stream import TlsStream
-from mesh.shell.office.authority import create_authority, open_authority
 from mesh.shell.system.files import KeyFileExposed
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.enrolment import enrol

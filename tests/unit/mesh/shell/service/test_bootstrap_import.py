@@ -8,11 +8,11 @@ import trio
 
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
+from mesh.office.revoke import revoke
+from mesh.office.venue import accept_response, build_bootstrap, edit_document, enrol
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.office.revoke import revoke
-from mesh.shell.office.venue import accept_response, build_bootstrap, edit_document, enrol
 from mesh.shell.service import spool
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file, submit_bootstrap
 from mesh.shell.storage.bootstrap import import_bootstrap

@@ -7,7 +7,7 @@ import pytest
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError
-from mesh.shell.office.authority import create_authority
+from mesh.shell.identity.authority import create_authority
 from mesh.shell.storage.own_logs import LogWriter, OwnLogs
 from mesh.shell.storage.store import BatchStore, Durability
 from tests.support.devices.enrolment import enrol

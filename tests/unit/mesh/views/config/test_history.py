@@ -4,7 +4,7 @@ import secrets
 
 import pytest
 
-from mesh.commands.office_warnings import merge_lines
+from gateway.office.text.office_warnings import merge_lines
 from mesh.core.kinds import Role
 from mesh.core.offline_limits import BOUNDS, ConfiguredLimits
 from mesh.entries.automerge_change import parse_change

@@ -10,8 +10,8 @@ from mesh.core.codec import encode
 from mesh.core.kinds import Role
 from mesh.entries.staff import decode_staff
 from mesh.errors import PeerError
-from mesh.shell.office.lists import ListRejected, record_staff
-from mesh.shell.office.manager import open_manager
+from mesh.office.lists import ListRejected, record_staff
+from mesh.office.manager import open_manager
 from mesh.spreadsheets.staff import BadStaffList, read_staff
 from mesh.views.lists.numbering import stable_numbers
 from mesh.views.lists.staff import cashier_names

@@ -27,8 +27,8 @@ from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody
 from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.table import validation_error
 from mesh.errors import PeerError
-from mesh.shell.office.lists import record_delivery, record_prices, stranded_stock_warnings
-from mesh.shell.office.state import load_office
+from mesh.office.lists import record_delivery, record_prices, stranded_stock_warnings
+from mesh.office.state import load_office
 from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.stock import BadStock, read_stock
 from mesh.views.device_views import DeviceViews

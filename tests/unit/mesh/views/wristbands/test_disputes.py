@@ -6,12 +6,12 @@ from itertools import permutations
 
 import pytest
 
+from gateway.office.text.cases import history_lines, show_lines
+from gateway.office.text.cases_json import cases_document, history_document
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
-from mesh.commands.cases_json import cases_document, history_document
-from mesh.commands.cases_text import history_lines, show_lines
 from mesh.core.kinds import Kind, Operation
 from mesh.core.online_check import CheckVerdict
 from mesh.entries.case_decision import CaseAction

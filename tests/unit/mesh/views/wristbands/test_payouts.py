@@ -14,8 +14,8 @@ from mesh.entries.bank_payout import (
 )
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS
-from mesh.payouts.payable import Hold, released_rivals
-from mesh.payouts.runs import released_payouts_beyond
+from mesh.office.payouts.runs import released_payouts_beyond
+from mesh.views.payable import Hold, released_rivals
 from mesh.views.wristbands.payouts import PayoutState
 from mesh.views.wristbands.statement import account_statement
 from tests.support.factory import LogWriter, Wristband

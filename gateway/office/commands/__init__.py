@@ -1,0 +1,1 @@
+"""The office's commands, one module per command or group. They parse options, call :mod:`mesh.office`, and print."""

@@ -1,0 +1,355 @@
+"""`tapmesh cases`: find wristbands, and list, show, export, verify and resolve double spends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import click
+import trio
+from click.core import ParameterSource
+
+from gateway.office.commands.publish import (
+    Publication,
+    fetch_entries,
+    network_options,
+    report_publication,
+    sync_with_devices,
+)
+from gateway.office.text import cases as cases_text
+from gateway.office.text.cases_find import find_by_number, find_by_top_up
+from gateway.office.text.cases_json import (
+    Fields,
+    cases_document,
+    history_document,
+    proof_fields,
+    recorded_fields,
+    top_up_credit_fields,
+)
+from mesh.commands.default_venue import default_venue
+from mesh.commands.inspection import print_json, resolve_device_directory
+from mesh.commands.options import DIRECTORY, FILE, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.core.certificate import parse_venue_root
+from mesh.entries.case_decision import CaseAction
+from mesh.errors import LocalError, PeerError
+from mesh.limits import DOUBLE_SPEND_BYTES_MAX
+from mesh.office.cases import record_decision, record_top_up_credit
+from mesh.office.location import is_venue, remember_venue
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.identity.keys import read_certificate
+from mesh.shell.service.cases import open_cases
+from mesh.shell.system.files import read_file, write_new_file
+from mesh.shell.system.lock import StoreInUse
+from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
+from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case, select_wristband
+from mesh.views.wristbands.evidence import InvalidProof, verify_proof
+
+_ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "write-off": CaseAction.WRITE_OFF}
+_JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+
+
+def _directory_options(command: Callable[..., None]) -> Callable[..., None]:
+    for option in (
+        click.option("--venue", type=DIRECTORY, help="Event directory [default: found here, or the last one used]."),
+        click.option("--dir", "directory", type=DIRECTORY, help="Directory of a device or of the settlement service."),
+    ):
+        command = option(command)
+    return command
+
+
+def _source_options(command: Callable[..., None]) -> Callable[..., None]:
+    return click.argument("place", type=DIRECTORY, metavar="[DIR]", required=False)(_directory_options(command))
+
+
+def _source_directory(place: Path | None, directory: Path | None, venue: Path | None, **network: Any) -> Path:
+    """Return the device directory to read. An event directory stands for its manager device.
+
+    With `network` options, the office first syncs, unless its directory was given as a device's.
+    """
+    if click.get_current_context().get_parameter_source("venue") is ParameterSource.COMMANDLINE:
+        directory = None  # It takes precedence over a device directory from the environment.
+    is_office = place is None and directory is None
+    chosen = resolve_device_directory(place, (venue or default_venue()) if is_office else directory)
+    if is_office and network and is_venue(chosen):
+        remember_venue(chosen)
+        _fetch_if_possible(chosen, **network)
+    return chosen / MANAGER_DIRECTORY if (chosen / MANAGER_DIRECTORY).is_dir() else chosen
+
+
+def _fetch_if_possible(venue: Path, **network: Any) -> None:
+    try:
+        problem = None if fetch_entries(venue, **network).reached else "No device was reached"
+    except StoreInUse:
+        problem = "Another command is using the event directory"
+    if problem is not None:
+        click.echo(f"{problem}, so this may be out of date.", err=True)
+
+
+@click.group()
+def cases() -> None:
+    """Find a wristband; inspect and resolve double spends.
+
+    A case is a double spend: the same balance was spent more than once, usually with a cloned wristband. The taps of
+    each copy form a branch. CASE is a case id, the start of one, or a wristband number.
+    """
+
+
+@cases.command("list")
+@_source_options
+@click.option("--open", "only_open", is_flag=True, help="Leave out resolved cases.")
+@network_options
+@_JSON
+def list_cases(*, only_open: bool, as_json: bool, **location: Any) -> None:
+    """List the known double spends, open ones first.
+
+    Reads any device or the ledger, running or stopped. At the office, 'list', 'show' and 'history' first fetch updates
+    from the devices; to skip that, pass the event directory as DIR.
+    """
+    with exit_on_error(), open_cases(_source_directory(**location)) as source:
+        found = [case for case in find_cases(source) if case.resolution is None or not only_open]
+        document = cases_document(source, found)
+    if as_json:
+        print_json(document)
+    else:
+        echo_lines(cases_text.list_lines(document, only_open=only_open))
+
+
+@cases.command()
+@click.argument("name", metavar="CASE")
+@_source_options
+@network_options
+@_JSON
+def show(name: str, *, as_json: bool, **location: Any) -> None:
+    """Show a case's branches side by side, with bars, times and the amount at risk.
+
+    A wristband's number shows all of its cases. Times are by each reader's clock, in this machine's time zone.
+    """
+    with exit_on_error(), open_cases(_source_directory(**location)) as source:
+        document = cases_document(source, match_cases(name, find_cases(source)))
+    if as_json:
+        print_json(document)
+    else:
+        echo_lines(cases_text.show_lines(document))
+
+
+@cases.command()
+@click.argument("number", metavar="WRISTBAND")
+@_source_options
+@network_options
+@_JSON
+def history(number: str, *, as_json: bool, **location: Any) -> None:
+    """Show a wristband's balance and all its taps, with the tap ids for 'cases resolve --from'."""
+    with exit_on_error(), open_cases(_source_directory(**location)) as source:
+        document = history_document(source, select_wristband(source, number))
+    if as_json:
+        print_json(document)
+    else:
+        echo_lines(cases_text.history_lines(document))
+
+
+@cases.command()
+@click.argument("number", metavar="[WRISTBAND]", required=False)
+@click.option("--till", metavar="NAME", help="The till that took the top-up.")
+@click.option("--amount", help="The amount of the top-up, for example 50.")
+@click.option("--at", metavar="TIME", help="Local time of the top-up: 21:14 on any day, or '2031-07-04 21:14'.")
+@click.option(
+    "--within",
+    type=click.IntRange(min=1),
+    default=WITHIN_MINUTES,
+    show_default=True,
+    metavar="MINUTES",
+    help="Search this many minutes before and after --at.",
+)
+@click.option("--limit", type=click.IntRange(min=1), default=MATCHES_SHOWN, show_default=True, help="Maximum results.")
+@_directory_options
+@network_options
+@_JSON
+def find(
+    number: str | None,
+    till: str | None,
+    amount: str | None,
+    at: str | None,
+    within: int,
+    limit: int,
+    *,
+    as_json: bool,
+    **location: Any,
+) -> None:
+    """Find a wristband by its number or by a top-up, and show its history.
+
+    Top-ups are listed closest to --at first, or else newest first. If all belong to one wristband, its history follows.
+
+    \b
+    Examples:
+      tapmesh cases find 3f9a-77c2
+      tapmesh cases find --till Entrance --amount 50 --at 21:14
+    """
+    with exit_on_error():
+        if (number is None) == ({till, amount, at} == {None}):
+            raise LocalError("give either a wristband's number, or at least one of --till, --amount and --at")
+        query = TopUpQuery(till, at=None if at is None else parse_moment(at, "--at"), within_minutes=within)
+        directory = _source_directory(None, **location)
+        document = (
+            find_by_top_up(directory, query, amount, limit) if number is None else find_by_number(directory, number)
+        )
+    if as_json:
+        print_json(document)
+    else:
+        echo_lines(cases_text.search_lines(document))
+
+
+@cases.command()
+@click.argument("name", metavar="CASE")
+@_source_options
+@click.option("--out", type=FILE, help="Output file; must not exist yet [default: case-ID.cbor].")
+@_JSON
+def export(
+    name: str, place: Path | None, directory: Path | None, venue: Path | None, out: Path | None, *, as_json: bool
+) -> None:
+    """Write a case's proof, which anyone can verify with the venue's certificate."""
+    with exit_on_error():
+        with open_cases(_source_directory(place, directory, venue)) as source:
+            case = select_case(name, find_cases(source))
+            proof = prove_case(case, source.root)
+        path = out or Path(f"case-{case.id}.cbor")
+        write_new_file(path, proof.data)
+    if as_json:
+        print_json({"file": str(path), **proof_fields(proof)})
+        return
+    echo(f"Wrote the proof of case {case.id} to {path}, with {len(proof.taps)} of its {len(case.branches)} branches.")
+    echo(f"To verify it: tapmesh cases verify {path} --root venue.pem")
+
+
+@cases.command()
+@click.argument("file", type=FILE)
+@click.option("--root", "root_file", type=FILE, required=True, help="The venue's root certificate, venue.pem.")
+@_JSON
+def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
+    """Verify an exported proof, using nothing but the venue's certificate.
+
+    Exit code: 0 if FILE proves a double spend, 3 if it does not, 2 if a file cannot be read.
+    """
+    with exit_on_error():
+        root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
+        data = read_file(file, bytes_max=DOUBLE_SPEND_BYTES_MAX, meaning="a double-spend proof")
+        try:
+            fields = proof_fields(verify_proof(data, root))
+        except PeerError as error:
+            if as_json:
+                print_json({"valid": False, "reason": str(error)})
+            raise InvalidProof(f"{file} does not prove a double spend: {error}") from error
+    if as_json:
+        print_json({"valid": True, **fields})
+    else:
+        echo_lines(cases_text.proof_lines(fields))
+
+
+@cases.command()
+@click.argument("name", metavar="CASE")
+@click.argument("action", type=click.Choice(list(_ACTIONS), case_sensitive=False))
+@venue_option
+@click.option("--keep", metavar="BRANCH", help="The guest's own branch: its id in 'cases show', or its first bar.")
+@click.option("--from", "first", metavar="TAP", help="The first tap that was not the guest's: see 'cases history'.")
+@click.option("--to", "last", metavar="TAP", help="The last disputed tap, if the guest got the wristband back.")
+@network_options
+@_JSON
+def resolve(
+    name: str,
+    action: str,
+    venue: Path,
+    keep: str | None,
+    first: str | None,
+    last: str | None,
+    *,
+    as_json: bool,
+    **network: Any,
+) -> None:
+    """Resolve a case, and publish the decision to the devices.
+
+    The office first fetches updates from the devices that it can reach. A later decision replaces an earlier one,
+    unless that would pay the same money twice. Credits are limited by 'tapmesh venue limits --copy-cap'.
+
+    \b
+    unblock    The copy named by --keep can pay again. The venue reimburses
+               what the other copies spent, and they stay blocked.
+    credit     The venue reimburses what all copies except --keep spent. The
+               wristband stays blocked: reissue it at a till.
+    write-off  Nothing is reimbursed, and the wristband stays blocked.
+               A negative balance is the venue's loss.
+
+    'credit' also works without a double spend, for example if someone used a lost wristband. Give the first tap that
+    was not the guest's with --from, or the guest's last tap (or its bar) with --keep.
+
+    \b
+    Examples:
+      tapmesh cases resolve 3f9a-77c2 unblock --keep 'Bar A' --venue ./event
+      tapmesh cases resolve 3f9a-77c2 credit --keep 5d1e90 --venue ./event
+      tapmesh cases resolve 3f9a-77c2 credit --from 25046c --venue ./event
+      tapmesh cases resolve 3f9a-77c2 write-off --venue ./event
+    """
+    with exit_on_error():
+        if action == "write-off" and (keep, first) != (None, None):
+            raise LocalError("write-off cannot be combined with --keep or --from. Nothing was changed")
+        if last is not None and first is None:
+            raise LocalError("--to needs --from. Nothing was changed")
+        sync = partial(sync_with_devices, venue, **network, quiet=True)
+        publication = fetch_entries(venue, **network)
+        recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep, first, last))
+        if not as_json:
+            echo_lines(cases_text.decision_lines(recorded, is_informed=bool(publication.reached)))
+        if publication.reached and recorded.draft.is_new:
+            publication = sync()
+    _report(venue, publication, recorded_fields(recorded, publication.reached) if as_json else None)
+
+
+@cases.command("credit-top-up")
+@click.argument("number", metavar="WRISTBAND")
+@click.argument("amount")
+@click.option("--till", required=True, metavar="NAME", help="The retired or revoked till that took the money.")
+@click.option(
+    "--count",
+    type=click.IntRange(min=0),
+    default=1,
+    show_default=True,
+    help="The number of such top-ups that are missing; 0 withdraws the credit.",
+)
+@venue_option
+@network_options
+@_JSON
+def credit_top_up(
+    number: str,
+    amount: str,
+    till: str,
+    count: int,
+    venue: Path,
+    *,
+    as_json: bool,
+    **network: Any,
+) -> None:
+    """Credit a top-up that is missing because its till was lost or revoked.
+
+    Repeating the command credits nothing more. If the original top-up syncs or becomes valid again, it replaces the
+    credit.
+
+    \b
+    Example:
+      tapmesh cases credit-top-up 3f9a-77c2 50.00 --till Entrance --venue ./event
+    """
+    with exit_on_error():
+        sync = partial(sync_with_devices, venue, **network, quiet=True)
+        publication = fetch_entries(venue, **network)
+        recorded = trio.run(partial(record_top_up_credit, venue, number, amount, till, count))
+        if not as_json:
+            echo_lines(cases_text.top_up_credit_lines(recorded, is_informed=bool(publication.reached)))
+        if publication.reached and recorded.is_new:
+            publication = sync()
+    _report(venue, publication, top_up_credit_fields(recorded, publication.reached) if as_json else None)
+
+
+def _report(venue: Path, publication: Publication, document: Fields | None) -> None:
+    if document is not None:
+        print_json(document)
+    report_publication(venue, publication, "No device was reached, so the decision may not be published yet")

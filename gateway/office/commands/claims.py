@@ -1,0 +1,177 @@
+"""The `tapmesh payouts` commands about claims: `fetch`, `import`, `claims`, `choose`, `reject` and `erase`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+import click
+
+from gateway.office.text import payouts as reports
+from mesh.commands.inspection import print_json
+from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
+from mesh.commands.options import FILE, venue_option
+from mesh.commands.output import echo, echo_lines
+from mesh.commands.unpublished import office_command
+from mesh.core.text import format_count
+from mesh.errors import LocalError
+from mesh.limits import CLAIM_LIST_BYTES_MAX
+from mesh.office.payouts.claims import Claims, open_claims
+from mesh.office.payouts.guest_page import GuestPageError
+from mesh.office.payouts.runs import short_id
+from mesh.office.payouts.selection import ClaimStatus, by_wristband
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.service.night import open_holdings
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.number import find_wristband, wristband_number
+
+json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+_PAGE: Final = click.option("--page", metavar="URL", help="Address of the guest page [default: as configured].")
+_NO_PAGE: Final = click.option("--no-page", is_flag=True, help="Do not contact the guest page.")
+
+
+def page_options(command: Callable[..., None]) -> Callable[..., None]:
+    return _PAGE(_NO_PAGE(command))
+
+
+@contextmanager
+def _open(venue: Path, page: str | None = None, *, no_page: bool = True) -> Iterator[tuple[Claims, DeviceViews]]:
+    with open_claims(venue, page, use_page=not no_page) as claims, open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        yield claims, holdings.views
+
+
+@contextmanager
+def page_errors(consequence: str) -> Iterator[None]:
+    """Add to an error of the guest page what it means for this command."""
+    try:
+        yield
+    except GuestPageError as error:
+        raise GuestPageError(f"{error}. {consequence}. If the page has been shut down, add --no-page") from error
+
+
+@click.command()
+@venue_option
+@_PAGE
+def fetch(venue: Path, page: str | None) -> None:
+    """Fetch the guests' claims from the guest page.
+
+    The claims also stay on the page, so a restored office can fetch them again.
+    """
+    with open_claims(venue, page, use_page=True) as claims:
+        if claims.page is None:
+            raise LocalError("the event has no guest page. Set one with 'tapmesh venue edit --guest-page URL'")
+        echo(reports.fetched_text(claims.fetch()))
+
+
+@click.command("import")
+@click.argument("file", type=FILE)
+@venue_option
+@dry_run_option
+def import_command(file: Path, venue: Path, *, dry_run: bool) -> None:
+    """Import claims from a CSV file or workbook.
+
+    The columns are 'wristband', 'account holder' and 'iban'. An account outside SEPA also needs 'bic' and 'address'.
+    For a donation, put yes in a column 'donation'. Importing a row again adds nothing. To try the same account again
+    after a returned transfer, put 2 in a column 'attempt'.
+    """
+    dialogue = ImportDialogue(dry_run)
+    data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of claims")
+    with _open(venue) as (claims, views):
+        imported = claims.import_list(views, data, time.time_ns() // 1_000_000, dialogue.note, dry_run=dry_run)
+    echo_lines(reports.import_lines(imported, dry_run=dry_run))
+    if dry_run:
+        dialogue.end_dry_run()
+    elif count := imported.statuses[ClaimStatus.COMPETING]:
+        echo(f"Competing claims: {count:,}. See: {office_command(venue, 'payouts', 'claims', '--competing')}")
+
+
+@click.command("claims")
+@click.argument("number", metavar="[WRISTBAND]", required=False)
+@venue_option
+@click.option("--competing", is_flag=True, help="List only competing claims.")
+@click.option("--show-accounts", is_flag=True, help="Show whole account numbers instead of their last four digits.")
+@json_option
+def claims_command(number: str | None, venue: Path, *, competing: bool, show_accounts: bool, as_json: bool) -> None:
+    """List the claims that the office has fetched or imported."""
+    with _open(venue) as (claims, views):
+        stored = claims.store.load()
+        if number is not None:
+            groups = by_wristband(stored)
+            stored = groups.get(find_wristband(number, {*groups, *views.cards.cards()}), [])
+        documents = reports.claim_documents(views, stored, show_accounts=show_accounts)
+        listed = [one for one in documents if not competing or one["status"] == ClaimStatus.COMPETING]
+    if as_json:
+        print_json({"claims": listed})
+    else:
+        echo_lines(reports.claims_lines(listed))
+
+
+@click.command()
+@click.argument("name", metavar="CLAIM")
+@venue_option
+@page_options
+def choose(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
+    """Choose which of a wristband's claims is paid, and reject the others.
+
+    CLAIM is an id from 'payouts claims'. Ask to see the wristband first.
+    """
+    with _open(venue, page, no_page=no_page) as (claims, views), page_errors("The choice is recorded at the office"):
+        chosen, rejected = claims.choose(views, name)
+    echo(f"Chose claim {short_id(chosen.id)} for wristband {wristband_number(chosen.wristband)}.")
+    if rejected:
+        echo(f"Rejected: {', '.join(short_id(claim.id) for claim in rejected)}.")
+
+
+@click.command()
+@click.argument("name", metavar="CLAIM")
+@venue_option
+@page_options
+def reject(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
+    """Reject a claim, so that it is not paid.
+
+    CLAIM is an id from 'payouts claims'. This does not stop a transfer that was already exported. To undo it, use
+    'payouts choose'.
+    """
+    with _open(venue, page, no_page=no_page) as (claims, views), page_errors("The claim is rejected at the office"):
+        claim = claims.reject(views, name)
+    echo(f"Rejected claim {short_id(claim.id)} for wristband {wristband_number(claim.wristband)}.")
+
+
+@click.command()
+@click.argument("numbers", metavar="[WRISTBAND]...", nargs=-1)
+@venue_option
+@click.option(
+    "--paid-before",
+    type=click.DateTime(["%Y-%m-%d"]),
+    metavar="YYYY-MM-DD",
+    help="Erase the claims whose last payout was exported before this day.",
+)
+@click.option("--all", "everything", is_flag=True, help="Erase every claim, also unpaid ones.")
+@page_options
+def erase(
+    numbers: tuple[str, ...],
+    venue: Path,
+    paid_before: datetime | None,
+    page: str | None,
+    *,
+    everything: bool,
+    no_page: bool,
+) -> None:
+    """Delete claims and their bank details, at the office and on the guest page.
+
+    Balances and payouts do not change. A run whose claims are erased cannot be exported again, so keep its files.
+    """
+    if [bool(numbers), paid_before is not None, everything].count(True) != 1:
+        raise click.UsageError("give either wristband numbers, --paid-before or --all; nothing was erased")
+    try:
+        before_ms = None if paid_before is None else int(paid_before.timestamp() * 1000)
+    except (ValueError, OverflowError, OSError) as error:
+        raise click.BadParameter("the date is out of range", param_hint="--paid-before") from error
+    with _open(venue, page, no_page=no_page) as (claims, views), page_errors("Nothing was erased at the office"):
+        count = claims.erase(views, numbers or None, before_ms)
+        place = "at the office" + (" and on the guest page" if claims.page else "")
+    echo(f"Erased {format_count(count, 'claim')} {place}. Backups, imported lists and bank files are not affected.")

@@ -1,0 +1,167 @@
+"""`tapmesh night write-off`, `close-for` and `end-event`: a manager's decisions about nights."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import click
+import trio
+
+from gateway.office.commands.publish import fetch_entries, network_options, report_publication, sync_with_devices
+from gateway.office.text.office_warnings import name_lines
+from mesh.commands.options import venue_option
+from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.unpublished import office_command
+from mesh.entries.night_mark import SignOffType
+from mesh.office.manager import open_manager
+from mesh.office.revoke import resolve_devices
+from mesh.office.sign_off import SignedOff, check_reason, end_event, resume_event, sign_off
+from mesh.shell.devices.device import Device
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.views.night.remedies import Remedies
+
+_NAMES: Final = click.argument("name", metavar="NAME...", nargs=-1, required=True)
+_REASON: Final = click.option("--reason", default="", help="Reason to record in the report and the archive.")
+_NIGHT: Final = click.IntRange(1)
+_NOT_FETCHED: Final = (
+    "WARNING: no device was reached. The office may not have the latest sales, and this decision covers only those "
+    "that it has. Repeat this command on the devices' network."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Outcome:
+    lines: Sequence[str]
+    is_new: bool
+
+
+@click.command("write-off")
+@_NAMES
+@venue_option
+@_REASON
+@click.option("--night", type=_NIGHT, help="Only for this night, e.g. for an unused reader [default: permanently].")
+@click.option("--tonight", is_flag=True, help="Only for the first night that is waiting for the device.")
+@network_options
+def write_off(
+    name: tuple[str, ...], venue: Path, reason: str, night: int | None, *, tonight: bool, **network: Any
+) -> None:
+    """Stop waiting for devices that are lost or unused.
+
+    NAME is a device's name or fingerprint. No money moves: the sales that have arrived count, and so do any that still
+    arrive. If a device turns out to have sold more, the night waits again. If someone else may have the device, also
+    run 'tapmesh venue revoke'.
+
+    \b
+    Examples:
+      tapmesh night write-off "Bar B" --reason "fell into the lake" --venue ./event
+      tapmesh night write-off "Spare 1" "Spare 2" --night 1 --venue ./event
+    """
+    if tonight and night is not None:
+        raise click.UsageError("pass either --night or --tonight; nothing was changed")
+    sign_off_type = SignOffType.WRITTEN_OFF if tonight or night else SignOffType.LOST
+    with exit_on_error():
+        check_reason(reason)
+        _decide(venue, network, partial(_sign_off, venue, name, sign_off_type, night, reason))
+
+
+@click.command("close-for")
+@_NAMES
+@venue_option
+@click.option("--night", type=_NIGHT, required=True, help="The night to close.")
+@_REASON
+@network_options
+def close_for(name: tuple[str, ...], venue: Path, night: int, reason: str, **network: Any) -> None:
+    """Close one night for readers that cannot close it themselves.
+
+    NAME is a device's name or fingerprint. First make sure that it has stopped selling and has synced. Unlike a
+    write-off, this still waits for all its known entries. If further sales arrive, the night waits again.
+
+    \b
+    Example:
+      tapmesh night close-for "Bar B" --night 1 --venue ./event
+    """
+    with exit_on_error():
+        check_reason(reason)
+        _decide(venue, network, partial(_sign_off, venue, name, SignOffType.CLOSED, night, reason))
+
+
+@click.command("end-event")
+@venue_option
+@click.option("--night", type=_NIGHT, help="The event's last night [default: the current one].")
+@click.option("--undo", is_flag=True, help="Resume the event: corrections become ordinary nights again.")
+@network_options
+def end_event_command(venue: Path, night: int | None, *, undo: bool, **network: Any) -> None:
+    """End the event, so that late sales and payouts do not start another night.
+
+    The last night must still be closed at every bar. Later sales and payouts appear as corrections, which nobody has
+    to close.
+
+    \b
+    Example:
+      tapmesh night end-event --night 2 --venue ./event
+    """
+    with exit_on_error():
+        _decide(venue, network, partial(_resume, night) if undo else partial(_end, venue, night))
+
+
+def _decide(venue: Path, network: dict[str, Any], decide: Callable[[Device], Awaitable[_Outcome]]) -> None:
+    """Fetch the newest entries, sign a decision, and publish it."""
+
+    async def run() -> _Outcome:
+        async with open_manager(venue) as manager:
+            return await decide(manager)
+
+    publication = fetch_entries(venue, **network)
+    if not publication.reached:
+        click.echo(_NOT_FETCHED, err=True)
+    outcome = trio.run(run)
+    echo_lines(outcome.lines)
+    if publication.reached and outcome.is_new:
+        publication = sync_with_devices(venue, **network, quiet=True)
+    report_publication(venue, publication, "No device was reached, so this is not published yet")
+
+
+async def _sign_off(
+    venue: Path, names: Sequence[str], sign_off_type: SignOffType, night: int | None, reason: str, manager: Device
+) -> _Outcome:
+    devices = resolve_devices(open_authority(venue / AUTHORITY_DIRECTORY), venue, names)
+    results = await sign_off(manager, devices, sign_off_type, night, reason)
+    label = Remedies(manager.devices.all()).label
+    lines = [line for result in results for line in _sign_off_lines(label(result.device), result)]
+    return _Outcome(lines, any(result.is_new for result in results))
+
+
+def _sign_off_lines(name: str, result: SignedOff) -> Iterator[str]:
+    verb, night = "is" if result.is_new else "was already", result.decision.night
+    match result.decision.type:
+        case SignOffType.CLOSED:
+            yield f"{name} {verb} closed for night {night}."
+        case SignOffType.WRITTEN_OFF:
+            yield f"{name} {verb} written off for night {night}."
+        case _:
+            yield f"{name} {verb} written off permanently."
+    if result.missing_entries:
+        yield f"  The night still waits for its entries that have not synced to the office: {result.missing_entries:,}."
+
+
+async def _end(venue: Path, night: int | None, manager: Device) -> _Outcome:
+    end = await end_event(manager, night)
+    verb = "ends" if end.is_new else "had already ended"
+    lines = [f"The event {verb} with night {end.last_night}. Later sales and payouts appear as corrections."]
+    if end.corrections:
+        lines.append("These devices have recorded corrections, and do not need to close again:")
+        lines += name_lines(device.name for device in end.corrections)
+        lines.append(f"If the event is still going on, run: {office_command(venue, 'night', 'end-event', '--undo')}")
+    return _Outcome(lines, end.is_new)
+
+
+async def _resume(night: int | None, manager: Device) -> _Outcome:
+    if (await resume_event(manager, night)).is_new:
+        return _Outcome(
+            ["The event has resumed. Any corrections are ordinary nights again, which bars must close."], True
+        )
+    return _Outcome(["The event has not been ended, so there is nothing to undo."], False)

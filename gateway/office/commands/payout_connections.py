@@ -1,0 +1,83 @@
+"""The office's connections for a payout run: the devices on its network, and the settlement service."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from gateway.office.commands.publish import sync_with_devices
+from gateway.upstreams.discovery import discover_ledgers
+from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
+from mesh.core.kinds import Role
+from mesh.errors import PeerError
+from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.payouts.procedure import Heads
+from mesh.office.payouts.runs import PayoutRefused
+from mesh.office.state import load_office
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.garbage_collector import collect_closed_devices
+
+_SEARCH_S: Final = 15.0
+
+
+def connect_office(venue: Path, network: Mapping[str, Any], ledger: SettlementAddress | None = None) -> DirectoryOffice:
+    """`network` has the arguments of `sync_with_devices`. Without `ledger`, an export finds it as a gateway does."""
+    options = dict(network)
+
+    def sync() -> None:
+        collect_closed_devices()
+        sync_with_devices(venue, **options, quiet=True)
+
+    def ledger_heads() -> Heads:
+        address = ledger or trio.run(partial(find_ledger, venue, network["interface"], mdns=network["mdns"]))
+        options["ledger"] = str(address)  # The next sync then needs no gateway.
+        return trio.run(_fetch_manager_heads, venue, address)
+
+    return DirectoryOffice(venue, sync, ledger_heads)
+
+
+async def find_ledger(venue: Path, interface: str | None, *, mdns: bool) -> SettlementAddress:
+    """Return the address in the venue configuration, or else discover the event's only settlement service.
+
+    Offices that asked different ledgers could both pay, so this does not choose among several.
+    """
+    if configured := (await load_office(venue, read_only=True)).config.ledger:
+        return parse_upstream(configured)
+    active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
+    services = {device.serial for device in active if Role.SETTLEMENT in device.roles}
+    found: list[SettlementAddress] = []
+
+    async def on_verified(address: SettlementAddress, serial: int) -> None:
+        found.append(address)
+        search.cancel()
+
+    if mdns and len(services) == 1:
+        identity = load_identity(venue / MANAGER_DIRECTORY)
+        with trio.move_on_after(_SEARCH_S) as search:
+            await discover_ledgers(identity, interface, on_verified, is_revoked=lambda serial: serial not in services)
+    if not found:
+        cause = "the event has several ledgers" if len(services) > 1 else "no ledger was found on this network"
+        raise PayoutRefused(
+            f"{cause}. No file was written. Give the address of the running settlement service with --ledger"
+        )
+    return found[0]
+
+
+async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> Heads:
+    revoked = {statement.serial for statement in open_authority(venue / AUTHORITY_DIRECTORY).revocations()}
+    client = SettlementClient(load_identity(venue / MANAGER_DIRECTORY), address, is_revoked=revoked.__contains__)
+    try:
+        response = await client.manager_heads()
+    except PeerError as error:
+        raise PayoutRefused(
+            f"the ledger at {address} could not be asked whether another office has paid ({error}). No file was "
+            "written. Check --ledger, and that the settlement service is running and up to date"
+        ) from error
+    finally:
+        await client.close()
+    return {log.log_id: log.heads for log in response.logs}

@@ -1,0 +1,244 @@
+"""`tapmesh payouts`: sign payout runs, export their bank files, and record what became of them."""
+
+from __future__ import annotations
+
+import secrets
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import click
+
+from gateway.office.commands import claims as cli_claims
+from gateway.office.commands.claims import json_option, page_errors, page_options
+from gateway.office.commands.payout_connections import connect_office
+from gateway.office.commands.publish import (
+    Publication,
+    fetch_entries,
+    network_options,
+    report_publication,
+    sync_with_devices,
+)
+from gateway.office.text import payouts as reports
+from gateway.upstreams.settlement import parse_upstream
+from mesh.commands.inspection import print_json
+from mesh.commands.options import decimal_comma_option, venue_option
+from mesh.commands.output import echo, echo_lines
+from mesh.commands.unpublished import office_command
+from mesh.core.text import format_count
+from mesh.entries.bank_payout import ID_BYTES
+from mesh.office.payouts.bank_files import make_debtor
+from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.directory import prepare_directory, write_bank_files
+from mesh.office.payouts.planning import event_config, plan_run
+from mesh.office.payouts.procedure import Export, cancel_run, confirm_run, export_run, record_returns, sign_run
+from mesh.office.payouts.release import Exporter, ExportOptions
+from mesh.office.payouts.runs import find_runs, select_run, short_id
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.service.night import open_holdings
+from mesh.views.wristbands.number import wristband_number
+
+
+@click.group()
+def payouts() -> None:
+    """Pay guests' remaining balances to their bank accounts.
+
+    Guests claim on the guest page, or you 'import' their claims. After the event, 'run' signs a payout for each claim,
+    and 'export' writes the files for your bank.
+    """
+
+
+for _command in (
+    cli_claims.fetch,
+    cli_claims.import_command,
+    cli_claims.claims_command,
+    cli_claims.choose,
+    cli_claims.reject,
+    cli_claims.erase,
+):
+    payouts.add_command(_command)
+
+
+@payouts.command()
+@venue_option
+@click.option("--sign", is_flag=True, help="Sign the payouts. Without this, nothing is signed.")
+@click.option("--allow-missing-taps", is_flag=True, help="Also pay wristbands whose taps have not all arrived.")
+@page_options
+@network_options
+@json_option
+def run(
+    venue: Path, page: str | None, *, sign: bool, allow_missing_taps: bool, no_page: bool, as_json: bool, **network: Any
+) -> None:
+    """Preview a payout run, or sign it.
+
+    The office first fetches updates from the devices, and new claims from the guest page. Signing needs an event that
+    has ended, with all nights complete. Readers decline a wristband once they know of its payout.
+    """
+    is_reached = _fetch_entries(venue, network)
+    office = connect_office(venue, network)
+    with open_claims(venue, page, use_page=not no_page) as claims, page_errors("Nothing was signed"):
+        if claims.page is not None:
+            click.echo(reports.fetched_text(claims.fetch()), err=True)
+        with office.holdings() as holdings:
+            plan = plan_run(holdings, claims.store.load(), allow_missing_taps=allow_missing_taps)
+        del holdings  # Signing loads the views again.
+    if not as_json:
+        echo_lines([*reports.plan_lines(plan), ""] if plan.payments else reports.plan_lines(plan))
+    run_id = secrets.token_bytes(ID_BYTES) if sign and plan.payments else None
+    if run_id is not None:
+        open_authority(venue / AUTHORITY_DIRECTORY).require_up_to_date()
+        sign_run(office, plan, claims.commitments, run_id)
+    if as_json:
+        print_json(reports.plan_document(plan, run_id))
+    elif run_id is not None:
+        echo(f"Signed run {short_id(run_id)}. No money moves until you export it and submit the files. Next:")
+        echo(f"  {office_command(venue, 'payouts', 'export', short_id(run_id))} --name NAME --iban IBAN")
+    elif plan.payments:
+        echo_lines(f"This cannot be signed yet: {obstacle}." for obstacle in plan.obstacles)
+        echo("Preview: nothing was signed." + ("" if plan.obstacles else " To go ahead, add --sign."))
+    if run_id is not None:
+        _publish(venue, network, is_reached=is_reached)
+
+
+@payouts.command()
+@click.argument("name", metavar="[RUN]", required=False)
+@venue_option
+@click.option("--name", "holder", metavar="NAME", help="Holder of the account to pay from, for SEPA transfers.")
+@click.option("--iban", help="IBAN of the account to pay from.")
+@click.option("--bic", default="", help="Its BIC, if your bank requires it.")
+@click.option(
+    "--date", "day", type=click.DateTime(["%Y-%m-%d"]), metavar="YYYY-MM-DD", help="Execution date [default: today]."
+)
+@click.option(
+    "--out",
+    type=click.Path(path_type=Path, file_okay=False),
+    default=Path(),
+    help="Directory for the files [default: the current one].",
+)
+@decimal_comma_option
+@page_options
+@network_options
+@json_option
+def export(  # noqa: PLR0913 - one parameter per option
+    name: str | None,
+    venue: Path,
+    *,
+    holder: str | None,
+    iban: str | None,
+    bic: str,
+    day: datetime | None,
+    out: Path,
+    page: str | None,
+    decimal_comma: bool,
+    no_page: bool,
+    as_json: bool,
+    **network: Any,
+) -> None:
+    """Write a signed run's bank files: pain.001 for SEPA, and CSV for other transfers.
+
+    The office must reach the ledger, to make sure that no other office pays the same money. mDNS can find it too.
+    Exporting again gives the same files. RUN may be left out if only one run awaits its export.
+    """
+    debtor = make_debtor(holder or "", iban or "", bic) if holder or iban or bic else None
+    options = ExportOptions(datetime.now().astimezone().date(), debtor, day.date() if day else None, decimal_comma)
+    office = connect_office(venue, network, network["ledger"] and parse_upstream(network["ledger"]))
+    prepare_directory(out)
+    _fetch_entries(venue, network)
+    with open_claims(venue, page, use_page=not no_page) as claims, page_errors("No file was written"):
+        claims.fetch()
+        exporter = Exporter(claims.store.load(), claims.commitments, options)
+    result = export_run(office, name, exporter)
+    paths = write_bank_files(out, result)
+    if as_json:
+        print_json(_export_document(result, paths))
+    else:
+        echo_lines(reports.export_lines(result, paths))
+
+
+def _export_document(result: Export, paths: list[Path]) -> reports.Document:
+    return {
+        **reports.run_fields(result.run),
+        "files": list(map(str, paths)),
+        "is_repeat": result.is_repeat,
+        "left_out": list(map(reports.held_fields, result.left_out)),
+    }
+
+
+@payouts.command("list")
+@click.argument("name", metavar="[RUN]", required=False)
+@venue_option
+@json_option
+def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
+    """List the payout runs that the office knows, or the payouts of one run."""
+    open_authority(venue / AUTHORITY_DIRECTORY)
+    with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        currency = event_config(holdings.views).currency
+        runs = find_runs(holdings.views) if name is None else [select_run(holdings.views, name)]
+    if as_json and name is None:
+        print_json({"currency": currency.code, "runs": list(map(reports.run_fields, runs))})
+    elif as_json:
+        listed = list(map(reports.payout_fields, runs[0].payouts))
+        print_json({"currency": currency.code, **reports.run_fields(runs[0]), "payouts": listed})
+    else:
+        echo_lines(
+            reports.runs_lines(runs, currency) if name is None else reports.payouts_lines(runs[0].payouts, currency)
+        )
+
+
+@payouts.command()
+@click.argument("payment_ids", metavar="PAYMENT_ID...", nargs=-1, required=True)
+@venue_option
+@network_options
+def returned(payment_ids: tuple[str, ...], venue: Path, **network: Any) -> None:
+    """Record transfers that the bank has returned.
+
+    Do this only once your bank statement shows the money. PAYMENT_ID is the transfer's end-to-end reference there. The
+    balance is restored, and the guest must make a new claim.
+    """
+    is_reached = _fetch_entries(venue, network)
+    for payout in record_returns(connect_office(venue, network), payment_ids):
+        subject = f"Payment {payout.id.hex()} for wristband {wristband_number(payout.body.card)}"
+        outcome = "is recorded as returned. The guest can claim again"
+        echo(f"{subject} {'was already recorded as returned' if payout.is_reversed else outcome}.")
+    _publish(venue, network, is_reached=is_reached)
+
+
+@payouts.command()
+@click.argument("name", metavar="RUN")
+@venue_option
+@click.option("--not-submitted", is_flag=True, help="Also cancel exported payouts: the bank will never pay the files.")
+@network_options
+def cancel(name: str, venue: Path, *, not_submitted: bool, **network: Any) -> None:
+    """Cancel a run, so that a later run can pay its claims.
+
+    Use --not-submitted only if the bank has rejected all of the run's files or never received them, and you have
+    destroyed every copy. Otherwise guests are paid twice.
+    """
+    is_reached = _fetch_entries(venue, network)
+    cancelled = cancel_run(connect_office(venue, network), name, not_submitted=not_submitted)
+    echo(f"Cancelled {format_count(len(cancelled), 'payout')}. The next run includes their claims.")
+    _publish(venue, network, is_reached=is_reached)
+
+
+@payouts.command()
+@click.argument("name", metavar="RUN")
+@venue_option
+@network_options
+def confirm(name: str, venue: Path, **network: Any) -> None:
+    """Confirm that a run exported by a revoked manager is genuine, so that it counts as paid."""
+    is_reached = _fetch_entries(venue, network)
+    run = confirm_run(connect_office(venue, network), name)
+    echo(f"Confirmed run {run.name}." if run.needs_confirmation else f"Run {run.name} needs no confirmation.")
+    _publish(venue, network, is_reached=is_reached)
+
+
+def _fetch_entries(venue: Path, network: dict[str, Any]) -> bool:
+    is_reached = bool(fetch_entries(venue, **network).reached)
+    if not is_reached:
+        click.echo("WARNING: no device was reached, so the office may be out of date.", err=True)
+    return is_reached
+
+
+def _publish(venue: Path, network: dict[str, Any], *, is_reached: bool) -> None:
+    publication = sync_with_devices(venue, **network, quiet=True) if is_reached else Publication(venue)
+    report_publication(venue, publication, "No device was reached, so this is not published yet")

@@ -1,0 +1,291 @@
+"""`tapmesh venue publish` and `moved`: synchronise the office with the mesh.
+
+The office records its changes in the log of its manager device. Publishing runs that device briefly, which also lets an
+office that was restored from a backup recover the enrolments and revocations that it has lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import click
+import trio
+
+from gateway.office.text.office_warnings import merge_lines, unknown_zone_lines, unreached_lines
+from mesh.commands.options import interface_option, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
+from mesh.core.ledger_address import BadLedgerAddress, parse_ledger_address
+from mesh.core.text import format_count
+from mesh.errors import LocalError
+from mesh.formatting.labels import describe_device
+from mesh.office.ledger_link import THE_LEDGER, LedgerLink, sync_after_round
+from mesh.office.publishing import PublishingRound
+from mesh.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
+from mesh.office.venue import build_bootstrap, edit_document
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.catch_up import CatchUpReporter
+from mesh.shell.service.program import EndpointType, Program, ProgramOptions, run_program
+from mesh.shell.system.output import Output
+from mesh.shell.system.services import load_service
+from mesh.views.config.automerge_document import ConfigEdit
+from mesh.views.config.document import VenueConfig
+
+_LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
+"""Connection events to suppress: three lines per device would bury the result."""
+_NAMES_SHOWN_MAX: Final = 10
+
+
+class NoDeviceReached(LocalError): ...
+
+
+@dataclass(slots=True)
+class Publication:
+    """Runs a publishing round, and keeps its results for printing once the manager's device is closed."""
+
+    venue: Path
+    reached: list[str] = field(default_factory=list)
+    """Names of devices that confirmed holding the manager's entries, and `THE_LEDGER` if it did."""
+    warnings: list[str] = field(default_factory=list)
+    recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
+    ledger: str | None = None
+    """The ledger's address, if the office knows one."""
+    ledger_warning: str = ""
+
+    @property
+    def summary(self) -> str:
+        if self.reached == [THE_LEDGER]:
+            return (
+                "Published to the ledger only. Upgraded devices with an uplink download the changes and pass them on."
+            )
+        return f"Published to {_format_names(self.reached)}. Devices pass the changes on to each other."
+
+    async def run(self, program: Program) -> None:
+        view = program.device.venue
+        before = view.changes()
+        retired = open_authority(self.venue / AUTHORITY_DIRECTORY).released()
+        publishing = PublishingRound(program.device, program.network, retired)
+        link: LedgerLink | None = None
+        has_ledger = False
+        async with trio.open_nursery() as nursery:
+
+            async def until_stopped() -> None:
+                async for _ in program.typed:
+                    pass
+                nursery.cancel_scope.cancel()
+
+            nursery.start_soon(until_stopped)
+            if self.ledger is not None:
+                link = await nursery.start(load_service("office_uplink"), program.device, self.ledger)
+                nursery.start_soon(CatchUpReporter(program.device, program.output).run, lambda: None)
+            if link is None or program.options.mdns or program.options.peers:
+                await publishing.run()
+            has_ledger = link is not None and await sync_after_round(link, publishing)
+            # Otherwise the next command, perhaps an urgent revocation, would have to fold the download again.
+            await program.device.checkpoints.wait_until_saved()
+            nursery.cancel_scope.cancel()
+        self.reached = sorted(device.name for device in publishing.reached.values())
+        if has_ledger:
+            self.reached.append(THE_LEDGER)
+        elif link is not None:
+            self.ledger_warning = f"Not synced with the ledger: {link.problem or 'it did not respond in time'}."
+            self.warnings.append(self.ledger_warning)
+        self.recovery = recover_registry(self.venue, program.device, has_synced=publishing.was_in_sync or has_ledger)
+        if (config := view.document()) is not None:
+            self.warnings += unknown_zone_lines(publishing, config.zones)
+        self.warnings += unreached_lines(publishing)
+        self.warnings += merge_lines(view, before)
+
+
+def read_config(venue: Path) -> VenueConfig:
+    """Return the office's current venue configuration."""
+    return trio.run(edit_document, venue, ConfigEdit())
+
+
+def _parse_ledger(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+    try:
+        return None if text is None else parse_ledger_address(text)
+    except BadLedgerAddress as error:
+        raise click.BadParameter(str(error)) from error
+
+
+def network_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that find devices and the ledger: `--peer`, `--mdns`, `--interface` and `--ledger`."""
+    ledger_help = "Sync with the ledger at https://HOST:PORT too [default: from the venue configuration]."
+    for option in (
+        click.option("--ledger", metavar="URL", callback=_parse_ledger, help=ledger_help),
+        interface_option,
+        click.option("--mdns/--no-mdns", default=True, help="Discover devices over mDNS [default: yes]."),
+        click.option("--peer", "peers", type=EndpointType(), multiple=True, help="Address of a device; repeatable."),
+    ):
+        command = option(command)
+    return command
+
+
+@click.command()
+@venue_option
+@network_options
+def publish(venue: Path, **network: Any) -> None:
+    """Send the office's changes to the devices on this network, and to the ledger.
+
+    Run this after changing limits or zones, or after enrolling or revoking devices. It syncs with every device that it
+    finds, in any zone, and then exits. Devices pass the changes on and keep selling meanwhile.
+
+    The office also fetches changes that it is missing. The output lists unreached devices, and edits that lost a
+    conflict with another office.
+
+    \b
+    Examples:
+      tapmesh venue publish --venue ./event
+      tapmesh venue publish --venue ./event --peer 192.0.2.31:7400
+      tapmesh venue publish --ledger https://ledger.example.org:7443
+    """
+    with exit_on_error():
+        publish_to_devices(venue, **network)
+
+
+def sync_with_devices(
+    venue: Path,
+    peers: tuple[Endpoint, ...],
+    interface: str | None,
+    *,
+    mdns: bool,
+    quiet: bool = False,
+    ledger: str | None = None,
+) -> Publication:
+    """Exchange entries with all reachable devices and the ledger. With `quiet`, what arrives is not printed."""
+    config = read_config(venue)
+    publication = Publication(venue, ledger=ledger or config.ledger)
+    options = ProgramOptions(
+        venue / MANAGER_DIRECTORY,
+        zone=config.zones[0],
+        listen=None,
+        peers=peers,
+        mdns=mdns,
+        interface=interface,
+        as_json=False,
+        until_eof=False,
+        heartbeats=False,
+    )
+    output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
+    with tracking_sync(lambda: bool(publication.reached)):
+        trio.run(build_bootstrap, venue)  # Side effect: logs any change that an interrupted command left out.
+        run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)
+    return publication
+
+
+def publish_to_devices(
+    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, ledger: str | None = None
+) -> None:
+    """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
+    publication = sync_with_devices(venue, peers, interface, mdns=mdns, ledger=ledger)
+    if publication.reached:
+        echo(publication.summary)
+        print_registry_update(publication.recovery)
+    echo_lines(publication.warnings)
+    if not publication.reached:
+        raise NoDeviceReached(
+            "no device was reached: nothing was published or fetched. Is this machine on the devices' network? "
+            "From elsewhere, pass the ledger's address with --ledger. To "
+            f"publish by file, run 'tapmesh venue starter --venue {venue} --out update.starter', then on any device, "
+            "even a running one: 'tapmesh device load update.starter --dir DIR'"
+        )
+
+
+def try_publish(
+    venue: Path,
+    peers: tuple[Endpoint, ...],
+    interface: str | None,
+    *,
+    mdns: bool,
+    subject: str,
+    if_unreached: str,
+    ledger: str | None = None,
+) -> None:
+    """Publish a change that is already recorded. If no device is reachable, print advice instead of failing.
+
+    `subject` is a noun for the change, and `if_unreached` is the first sentence of that advice.
+    """
+    if not has_devices(venue):
+        report_unpublished(venue, subject=subject)
+        return
+    try:
+        publish_to_devices(venue, peers, interface, mdns=mdns, ledger=ledger)
+    except NoDeviceReached:
+        report_unpublished(venue, if_unreached)
+
+
+def fetch_entries(
+    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, ledger: str | None = None
+) -> Publication:
+    """Sync before a command that depends on the devices' entries. Prints only to standard error."""
+    open_authority(venue / AUTHORITY_DIRECTORY)
+    click.echo("Fetching updates from the devices.", err=True)
+    publication = sync_with_devices(venue, peers, interface, mdns=mdns, ledger=ledger, quiet=True)
+    print_registry_update(publication.recovery)
+    if publication.ledger_warning and not publication.reached:
+        click.echo(publication.ledger_warning, err=True)
+    return publication
+
+
+def report_publication(venue: Path, publication: Publication, if_unreached: str) -> None:
+    """Print which devices were reached, or else `if_unreached` and how to publish."""
+    if publication.reached:
+        print_notice("\n".join([publication.summary, *publication.warnings]))
+    else:
+        report_unpublished(venue, if_unreached)
+
+
+@click.command()
+@venue_option
+def moved(venue: Path) -> None:
+    """Confirm that the event directory was moved, not restored from a backup.
+
+    Use this only if the event has not changed since the directory was copied. Printed join codes then stay valid. After
+    restoring a backup, run 'tapmesh venue publish' instead, to recover later changes from the devices.
+    """
+    with exit_on_error():
+        open_authority(venue / AUTHORITY_DIRECTORY)
+        confirm_moved(venue)
+    echo(f"The office now uses {venue}. Do not use the original directory any more.")
+
+
+def sync_registry(venue: Path) -> None:
+    """Update the certificate registry from the manager device's logs, and print any additions."""
+    print_registry_update(trio.run(partial(recover_from_manager, venue)))
+
+
+def warn_if_restored(venue: Path) -> None:
+    if open_authority(venue / AUTHORITY_DIRECTORY).is_restored:
+        echo(f"{venue} was restored from a backup or moved: later changes may be missing. Run 'tapmesh venue publish'.")
+
+
+def print_registry_update(recovery: RegistryRecovery) -> None:
+    """Print the devices and revocations recovered from the mesh, if any, to standard error."""
+    lines = []
+    if recovery.devices:
+        lines.append(f"Found {format_count(len(recovery.devices), 'device')} that this office did not know:")
+        lines += [f"  {describe_device(certificate)}" for certificate in recovery.devices]
+    if recovery.revoked:
+        lines.append(f"Found {format_count(len(recovery.revoked), 'revocation')} that this office did not know.")
+    if recovery.name_clashes:
+        lines.append("Several devices share a name. Retire or revoke the wrong one by its fingerprint:")
+        lines += [f"  {describe_device(certificate)}" for certificate in recovery.name_clashes]
+    if recovery.was_restored:
+        lines.append("This office was restored from a backup and is now in sync with the devices that it reached.")
+        lines.append("  If a newer device has not synced with any of them, connect it and publish again.")
+    if recovery.voided_codes:
+        lines.append(f"Cancelled the join codes for {_format_names(recovery.voided_codes)}. They predate the backup,")
+        lines.append("  so unknown devices may have used them. 'venue enrol --from' issues new ones.")
+    for line in lines:
+        click.echo(line, err=True)
+
+
+def _format_names(names: list[str] | tuple[str, ...]) -> str:
+    more = len(names) - _NAMES_SHOWN_MAX
+    return ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")

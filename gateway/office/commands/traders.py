@@ -1,0 +1,317 @@
+"""`tapmesh traders`: assign bars to traders, record payments, and issue and verify statements."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from datetime import date, datetime
+from pathlib import Path
+from typing import Any, Final
+
+import click
+import trio
+
+from gateway.office.commands.publish import (
+    Publication,
+    fetch_entries,
+    network_options,
+    read_config,
+    report_publication,
+    sync_with_devices,
+)
+from mesh.commands.default_venue import default_venue
+from mesh.commands.inspection import print_json
+from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.report_source import NightType, ReportRequest, open_source
+from mesh.core.certificate import parse_venue_root
+from mesh.errors import LocalError
+from mesh.limits import NIGHTS_MAX
+from mesh.office.traders import actions, drafts
+from mesh.office.traders import text as text
+from mesh.office.traders.bar_nights import BarNightReader
+from mesh.office.traders.book import TraderBook, payment_id
+from mesh.office.traders.evidence import check_documents, verify_evidence
+from mesh.office.traders.office import Presentation, TraderOffice, local_day, open_trader_office
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.identity.keys import read_certificate
+from mesh.shell.service.night import open_holdings
+from mesh.translations import LANGUAGES, load_catalogue
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.scope import NightChoice
+
+_Command = Callable[..., None]
+_JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+_NIGHT: Final = click.IntRange(1, NIGHTS_MAX)
+
+
+class _Percent(click.ParamType):  # type: ignore[type-arg]
+    """Converts to hundredths of a percent."""
+
+    name = "percent"
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        try:
+            return drafts.parse_rate(str(value))
+        except drafts.Refused as error:
+            self.fail(f"{error}.", param, ctx)
+
+
+def _office_options(command: _Command) -> _Command:
+    """Add the options that :func:`_at_office` takes."""
+    source = click.option(
+        "--from",
+        "source",
+        type=EXISTING_DIRECTORY,
+        help="Also read the directory of the ledger or a gateway, if the office cannot sync with the devices.",
+    )
+    return venue_option(source(network_options(command)))
+
+
+def _night_options(command: _Command) -> _Command:
+    only = click.option("--night", type=_NIGHT, help="Only for this night.")
+    return click.option("--from-night", type=_NIGHT, help="From this night on [default: all nights].")(only(command))
+
+
+def _at_office(
+    work: Callable[[TraderOffice], Awaitable[None]], venue: Path, source: Path | None, **network: Any
+) -> None:
+    """Fetch the newest entries, do the work, and publish what it signed."""
+
+    async def run() -> bool:
+        with nullcontext() if source is None else open_holdings(source) as holdings:
+            async with open_trader_office(venue, holdings) as office:
+                await work(office)
+                return office.has_signed
+
+    with exit_on_error():
+        has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
+        is_reachable = bool(has_path) and fetch_entries(venue, **network).reached
+        if not trio.run(run):
+            return
+        publication = sync_with_devices(venue, **network, quiet=True) if is_reachable else Publication(venue)
+        problem = "No device was reached, so the new records are not published, and only this office has them"
+        report_publication(venue, publication, problem)
+
+
+def _select_nights(from_night: int | None, night: int | None) -> range | None:
+    if from_night and night:
+        raise click.UsageError("pass either --from-night or --night; nothing was changed")
+    if night:
+        return range(night, night + 1)
+    return drafts.ALL_NIGHTS[from_night - 1 :] if from_night else None
+
+
+def _today() -> date:
+    return datetime.now().astimezone().date()
+
+
+@click.group()
+def traders() -> None:
+    """Assign bars to traders, record payments, and issue signed statements.
+
+    The commands that sign first sync with the devices on this network. Add --no-mdns to skip that.
+    """
+
+
+@traders.command()
+@click.argument("name", metavar="TRADER")
+@click.argument("bars", metavar="[BAR]...", nargs=-1)
+@click.option("--commission", "rate", type=_Percent(), help="The organiser's share of sales, for the whole event.")
+@click.option("--commission-vat", "vat_rate", type=_Percent(), help="VAT that is added to the commission.")
+@click.option("--on-net/--on-gross", default=None, help="Charge commission on sales without VAT [default: with VAT].")
+@_night_options
+@_office_options
+def assign(
+    name: str,
+    bars: Sequence[str],
+    rate: int | None,
+    vat_rate: int | None,
+    on_net: bool | None,
+    from_night: int | None,
+    night: int | None,
+    **options: Any,
+) -> None:
+    """Assign bars to a trader, or change its commission.
+
+    TRADER is a business name. Every device stores it for good, so do not use a private person's name. BAR is the name
+    or fingerprint of a reader or till. A name includes replaced devices; after a replacement, assign the bar again.
+    """
+    nights = _select_nights(from_night, night)
+
+    async def work(office: TraderOffice) -> None:
+        echo_lines(await actions.assign(office, name, bars, nights, rate=rate, vat_rate=vat_rate, is_on_net=on_net))
+
+    _at_office(work, **options)
+
+
+@traders.command()
+@click.argument("bars", metavar="BAR...", nargs=-1, required=True)
+@_night_options
+@_office_options
+def unassign(bars: Sequence[str], from_night: int | None, night: int | None, **options: Any) -> None:
+    """Make bars the organiser's own again."""
+    nights = _select_nights(from_night, night)
+
+    async def work(office: TraderOffice) -> None:
+        echo(await actions.unassign(office, bars, nights))
+
+    _at_office(work, **options)
+
+
+@traders.command()
+@click.argument("name", metavar="TRADER")
+@click.argument("amount")
+@click.option(
+    "--date",
+    "when",
+    type=click.DateTime(["%Y-%m-%d", "%d.%m.%Y"]),
+    metavar="YYYY-MM-DD",
+    help="The day of the payment [default: today].",
+)
+@click.option("--received", is_flag=True, help="The trader paid the organiser.")
+@click.option("--again", is_flag=True, help="Record a further payment of an amount that is already recorded.")
+@_office_options
+def pay(name: str, amount: str, when: datetime | None, *, received: bool, again: bool, **options: Any) -> None:
+    """Record a payment to a trader. This moves no money.
+
+    Repeating the command records nothing more. 'tapmesh traders cancel-payment' corrects a mistake.
+    """
+    day = None if when is None else when.date()
+    try:
+        drafts.check_payment_day(day, _today())
+    except drafts.Refused as error:
+        raise click.UsageError(f"{error}.") from error
+
+    async def work(office: TraderOffice) -> None:
+        payment, is_new = await actions.pay(office, name, amount, day, _today(), received=received, again=again)
+        described = text.payment_text(payment, office.config.currency)
+        if is_new:
+            echo(f"Recorded {described}.")
+            echo_lines(text.payment_warnings(office.book, payment, office.config.currency))
+            echo(f"To undo this, run: tapmesh traders cancel-payment {payment_id(payment)}")
+        else:
+            echo(f"Already recorded: {described}. For a further payment, add --again.")
+
+    _at_office(work, **options)
+
+
+@traders.command("cancel-payment")
+@click.argument("identifier", metavar="ID")
+@_office_options
+def cancel_payment(identifier: str, **options: Any) -> None:
+    """Cancel a payment that was recorded by mistake. 'tapmesh traders list' shows its ID."""
+
+    async def work(office: TraderOffice) -> None:
+        echo(await actions.cancel_payment(office, identifier))
+
+    _at_office(work, **options)
+
+
+@traders.command()
+@click.argument("names", metavar="[TRADER]...", nargs=-1)
+@click.option("--out", type=click.Path(path_type=Path, file_okay=False), required=True, help="Directory for the files.")
+@click.option("--night", type=NightType(), help="Only this night, or the corrections [default: the whole event].")
+@click.option("--texts", default="en", show_default=True, help="Language of the page: en, de, fr, or a .po file.")
+@decimal_comma_option
+@_JSON
+@_office_options
+def statement(
+    names: Sequence[str],
+    out: Path,
+    night: NightChoice | None,
+    texts: str,
+    *,
+    decimal_comma: bool,
+    as_json: bool,
+    **options: Any,
+) -> None:
+    """Issue signed statements, by default to all traders.
+
+    Each has a printable page, a CSV file and an evidence file. If nothing has changed, the same statement is written
+    again. Otherwise a new one replaces it, and shows the difference.
+    """
+
+    async def work(office: TraderOffice) -> None:
+        presentation = Presentation(load_catalogue(texts), texts if texts in LANGUAGES else "", decimal_comma)
+        selected = [office.book.find(name) for name in names]
+        _make_directory(out)
+        if not (issues := await office.issue(selected, night, _today())):
+            raise LocalError("no trader has a bar in this period. Assign bars with 'tapmesh traders assign'")
+        for issue in issues:
+            office.write(issue, out, presentation)
+        if as_json:
+            rows = (
+                text.statement_fields(one.statement) | {"is_new": one.is_new, "evidence": f"{out / one.stem}.zip"}
+                for one in issues
+            )
+            print_json({"statements": list(rows)})
+        else:
+            echo_lines(text.issue_lines(issues))
+            echo(f"The files are in {out}. Give each trader only its own three, and the venue's certificate.")
+
+    _at_office(work, **options)
+
+
+def _make_directory(path: Path) -> None:
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise LocalError(f"{path} cannot be created: {error.strerror}. Nothing was changed") from error
+
+
+@traders.command("list")
+@click.argument("source", type=click.Path(path_type=Path), required=False)
+@click.option("--venue", type=EXISTING_DIRECTORY, help="Event directory: include the office's unpublished records.")
+@click.option("--root", "root_file", type=FILE, help="Verify an archive against the venue's certificate.")
+@_JSON
+def list_traders(source: Path | None, venue: Path | None, root_file: Path | None, *, as_json: bool) -> None:
+    """Show what is still due to each trader, with its bars, payments and statements.
+
+    SOURCE is the directory of the ledger or of a device, or the archive of a night. The default is the office, with
+    the sales that it had at its last sync.
+    """
+    with exit_on_error(), _open_logs(source or venue or default_venue(), root_file) as sales:
+        with _open_logs(venue, None) if source and venue else nullcontext(sales) as office:
+            if office.views.root != sales.views.root:
+                raise LocalError(f"{source} and {venue} belong to different events")
+            book = TraderBook.read(*{id(one): one for one in (sales, office)}.values())
+        if (config := sales.views.venue.document()) is None:
+            raise LocalError("the currency is unknown because no venue configuration has arrived: sync first")
+        overview = text.Overview(BarNightReader(sales, local_day), book, config)
+        if as_json:
+            print_json(overview.fields())
+        else:
+            echo_lines(overview.lines())
+
+
+def _open_logs(path: Path, root_file: Path | None) -> AbstractContextManager[Holdings]:
+    """Also accept an event directory."""
+    if not path.exists():
+        raise LocalError(f"{path} does not exist")
+    manager = path / MANAGER_DIRECTORY
+    return open_source(ReportRequest(manager if manager.is_dir() else path, root_file, None))
+
+
+@traders.command()
+@click.argument("evidence", type=FILE)
+@click.argument("documents", metavar="[DOCUMENT]...", type=FILE, nargs=-1)
+@click.option("--root", "root_file", type=FILE, required=True, help="The venue's certificate ('tapmesh venue root').")
+@_JSON
+def verify(evidence: Path, documents: Sequence[Path], root_file: Path, *, as_json: bool) -> None:
+    """Recompute a statement from its evidence file, without the organiser.
+
+    EVIDENCE is the statement's ZIP file. Each DOCUMENT, an HTML or CSV file, must be the one that was signed. The
+    default is those beside EVIDENCE that have its name. Exits with code 3 if anything was altered.
+    """
+    if evidence.suffix.lower() in {".html", ".csv"}:
+        evidence, documents = evidence.with_suffix(".zip"), [evidence, *documents]
+    with exit_on_error():
+        root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
+        verified = verify_evidence(evidence, root)
+        files = documents or [path for path in map(evidence.with_suffix, (".html", ".csv")) if path.exists()]
+        check_documents(verified, files)
+    if as_json:
+        print_json(text.verification_fields(verified, list(map(str, files))))
+    else:
+        echo_lines(text.verification_lines(verified, list(map(str, files))))

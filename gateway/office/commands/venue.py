@@ -1,0 +1,408 @@
+"""`tapmesh venue`: commands for the office, the administration host that has the venue's root key."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+import trio
+
+from gateway.office.commands.approvals import approvals_command, release_command
+from gateway.office.commands.enrolment import codes, enrol_from_list, root, welcome
+from gateway.office.commands.keys import keys
+from gateway.office.commands.limits import limit_lines, limits_command
+from gateway.office.commands.publish import moved, publish, read_config, sync_registry, warn_if_restored
+from gateway.office.commands.revoke import retire_command, revoke_command, rotate_command
+from gateway.office.commands.vouchers import vouchers
+from gateway.office.text.keys import describe_setting
+from gateway.office.text.office_warnings import chip_limit_lines
+from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.seller import describe_seller, seller_options
+from mesh.core.cash_rounding import NO_ROUNDING
+from mesh.core.device_name import plain_name
+from mesh.core.enrolment import encode_bootstrap_bundle
+from mesh.core.join import roles_problem
+from mesh.core.kinds import Role
+from mesh.entries.rules import RULES_LATEST
+from mesh.errors import LocalError
+from mesh.formatting.labels import describe_device, format_entries
+from mesh.formatting.table import format_table
+from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
+from mesh.office.location import remember_venue
+from mesh.office.seller import seller_changes
+from mesh.office.settings import SettingsChange, change_settings, new_event_fields
+from mesh.office.venue import (
+    accept_response,
+    build_bootstrap,
+    create_venue,
+    enrol,
+    repeat_response,
+)
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
+from mesh.shell.service.notice_text import roles_text
+from mesh.shell.service.status_text import TEST_EVENT
+from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.config.automerge_document import NO_FISCAL, FiscalCountry
+from mesh.views.config.document import VenueConfig
+from mesh.views.membership.chip_keys import KeySettings
+
+_ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
+_ROUNDING_HELP = "Round cash payments to this amount, for example 0.05, or 'none'"
+_ROLES = click.option(
+    "--role",
+    "roles",
+    multiple=True,
+    type=click.Choice([role.value for role in Role]),
+    help="Role to grant; repeatable.",
+)
+
+
+class BadEnrolmentOptions(LocalError):
+    """The enrolment options are incomplete or contradictory."""
+
+
+@click.group()
+def venue() -> None:
+    """Create and configure an event, and manage its devices."""
+
+
+venue.add_command(limits_command)
+venue.add_command(welcome)
+venue.add_command(codes)
+venue.add_command(root)
+venue.add_command(revoke_command)
+venue.add_command(retire_command)
+venue.add_command(rotate_command)
+venue.add_command(keys)
+venue.add_command(publish)
+venue.add_command(moved)
+venue.add_command(vouchers)
+venue.add_command(approvals_command)
+venue.add_command(release_command)
+
+
+@venue.command()
+@click.argument("directory", type=DIRECTORY)
+@click.option("--name", required=True, help="Event name.")
+@click.option("--currency", default="EUR", show_default=True, help="ISO 4217 currency code.")
+@_ZONES
+@click.option("--per-tap-cap", "cap", required=True, help="Maximum amount per tap, for example 50 or 49.50.")
+@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP} [default: depends on the currency].")
+@click.option("--manager", default="manager", show_default=True, help="Name of the first manager's device.")
+@click.option(
+    "--test-event", "is_test", is_flag=True, help="Permanently mark this as a test event; see 'tapmesh selftest'."
+)
+@seller_options
+def init(
+    directory: Path,
+    name: str,
+    currency: str,
+    zones: tuple[str, ...],
+    cap: str,
+    rounding: str | None,
+    manager: str,
+    *,
+    is_test: bool,
+    **seller: str | None,
+) -> None:
+    """Create an event in the new directory DIRECTORY.
+
+    Generates the venue's root key, the first manager device and the venue configuration. Back up DIRECTORY/authority
+    and keep it secret: you need it to enrol and revoke devices, and anyone who has a copy can do the same.
+    """
+    with exit_on_error():
+        fields = replace(new_event_fields(name, currency, zones, cap, rounding), **seller_changes(seller, None))
+        root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
+        config = read_config(directory)
+    remember_venue(directory)
+    echo(f"Created the event {name!r} in {directory}. Venue fingerprint {root.fingerprint}")
+    if is_test:
+        echo(TEST_EVENT)
+    echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}. Zones: {', '.join(sorted(config.zones))}.")
+    echo_lines(_rounding_lines(config))
+    echo_lines(describe_seller(config))
+    echo_lines(chip_limit_lines(config))
+    echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
+
+
+@venue.command("enrol")
+@click.argument("name", required=False)
+@_ROLES
+@venue_option
+@click.option("--zone", help="Zone of the device NAME [default: as in the device list].")
+@click.option("--request", type=FILE, help="Request file from 'tapmesh device request'.")
+@click.option("--out", type=FILE, help="Response file to create, for 'tapmesh device accept'.")
+@click.option("--device", "directory", type=DIRECTORY, help="Create and enrol a device in this local directory.")
+@click.option("--from", "source", type=FILE, help="CSV, .xlsx or .ods file with the columns name, roles and zone.")
+@click.option("--page", type=FILE, help="With --from: create a printable HTML page of QR codes.")
+@click.option("--hours", type=click.FloatRange(min=0, min_open=True), help="With --from: hours until the codes expire.")
+@click.option("--new-codes", is_flag=True, help="With --from: replace unused codes.")
+@click.option("--dry-run", is_flag=True, help="With --from: only check the list and show who would get a code.")
+def enrol_command(
+    name: str | None,
+    roles: tuple[str, ...],
+    venue: Path,
+    request: Path | None,
+    out: Path | None,
+    directory: Path | None,
+    *,
+    zone: str | None,
+    **bulk: Any,
+) -> None:
+    """Enrol the device NAME, or issue join codes for a list of devices.
+
+    For one device, use --request and --out (private keys stay on the device), or --device if it is on this machine.
+    For a list, use --from, start 'tapmesh venue welcome', and run 'tapmesh join CODE' on each device.
+
+    \b
+    Examples:
+      tapmesh venue enrol --from readers.csv --page codes.html --venue ./event
+      tapmesh venue enrol "Bar A" --role reader --venue ./event --request a.cbor --out a.answer
+    """
+    granted = frozenset(map(Role, roles))
+    paths = (request, out, directory)
+    with exit_on_error():
+        match name, bulk["source"]:
+            case None, Path() as source if not granted and paths == (None, None, None) and zone is None:
+                page, hours = bulk["page"], bulk["hours"]
+                enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
+            case str(), None if granted and not any(bulk.values()):
+                sync_registry(venue)
+                _enrol_one(plain_name(name), granted, zone and plain_name(zone), venue, paths)
+                if (problem := roles_problem(granted)) is not None:
+                    echo(f"Note: {problem}.")
+            case _:
+                raise BadEnrolmentOptions(
+                    "pass either NAME and --role for one device, or --from for a list; no device was enrolled"
+                )
+
+
+def _enrol_one(
+    name: str,
+    granted: frozenset[Role],
+    zone: str | None,
+    venue: Path,
+    paths: tuple[Path | None, Path | None, Path | None],
+) -> None:
+    match paths:
+        case None, None, Path() as directory:
+            _enrol_locally(name, granted, zone, venue, directory)
+        case Path() as request, Path() as out, None:
+            _enrol_by_file(name, granted, zone, venue, request, out)
+        case _:
+            raise BadEnrolmentOptions("pass either --request and --out, or --device; no device was enrolled")
+
+
+def _enrol_by_file(
+    name: str, roles: frozenset[Role], zone: str | None, venue: Path, request_file: Path, out: Path
+) -> None:
+    request = read_request(request_file)
+    if request.name != name:
+        raise BadEnrolmentOptions(f"that request is for {request.name!r}, not for {name!r}; no device was enrolled")
+    require_absent(out)
+    certificate, response = trio.run(enrol, venue, request, roles, zone)
+    write_new_file(out, response, private=True)
+    echo(f"Certificate issued: {describe_device(certificate)}")
+    echo("Check that the device showed the same fingerprint.")
+    echo(f"Next, on the device: tapmesh device accept {out.name} --dir DIR")
+
+
+def _enrol_locally(name: str, roles: frozenset[Role], zone: str | None, venue: Path, directory: Path) -> None:
+    open_authority(venue / AUTHORITY_DIRECTORY)  # Fail before generating keys if the event does not exist.
+    require_no_certificate(directory)
+    # A rejected or interrupted enrolment leaves a request without a certificate. Resume from it.
+    request_file = directory / REQUEST_FILE
+    request = read_request(request_file) if request_file.exists() else make_device(directory, name)
+    if request.name != name:
+        raise BadEnrolmentOptions(
+            f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; no device was enrolled"
+        )
+    certificate, response = trio.run(enrol, venue, request, roles, zone)
+    _accepted, entries = accept_response(directory, response)
+    echo(f"Enrolled: {describe_device(certificate)}")
+    echo(f"Device directory: {directory} (imported {format_entries(entries)})")
+
+
+@venue.command()
+@click.argument("name")
+@venue_option
+@out_option
+def answer(name: str, venue: Path, out: Path) -> None:
+    """Recreate the lost enrolment response of the device NAME."""
+    with exit_on_error():
+        require_absent(out)
+        sync_registry(venue)
+        certificate, data = trio.run(repeat_response, venue, plain_name(name))
+        write_new_file(out, data, private=True)
+    echo(f"Wrote the enrolment response to {out}. It works only for {describe_device(certificate)}.")
+
+
+@venue.command("starter")
+@venue_option
+@out_option
+def starter_command(venue: Path, out: Path) -> None:
+    """Export the configuration as a file (bootstrap bundle), to update offline devices.
+
+    Import it on a device with 'tapmesh device load'.
+    """
+    with exit_on_error():
+        require_absent(out)
+        batches = trio.run(build_bootstrap, venue)
+        write_new_file(out, encode_bootstrap_bundle(batches), private=True)
+    echo(f"Wrote the bootstrap bundle to {out}. It contains secret keys: give it only to this event's devices.")
+
+
+@venue.command()
+@venue_option
+@click.option("--per-tap-cap", "cap", help="Maximum amount per tap.")
+@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP}.")
+@click.option(
+    "--confirm-top-up-above",
+    "large_top_up",
+    metavar="AMOUNT",
+    help="Top-ups above this amount need a confirmation on the touch screen [default: twice the per-tap cap].",
+)
+@click.option("--add-zone", "added", multiple=True, help="Add a zone; repeatable.")
+@click.option("--remove-zone", "removed", multiple=True, help="Remove a zone; repeatable.")
+@click.option(
+    "--courier-zone",
+    "courier_zones",
+    type=(str, click.IntRange(0, COURIER_INTERVAL_MINUTES_MAX)),
+    metavar="ZONE MINUTES",
+    multiple=True,
+    help="Couriers serve this zone: warn only after MINUTES without an update from its bars; 0 to undo. Repeatable.",
+)
+@click.option(
+    "--allow-ntag", is_flag=True, help="Accept NTAG21x wristbands at an event that predates support for them."
+)
+@click.option(
+    "--newest-rules",
+    is_flag=True,
+    help="Switch an older event to this version's accounting rules. First update the settlement service and all "
+    "gateways, readers and tills.",
+)
+@click.option(
+    "--fiscal",
+    type=click.Choice([*(country.value for country in FiscalCountry), NO_FISCAL]),
+    help="Report every sale to this country's fiscal API. Registers warn, then stop, if sales stay unsent for a day.",
+)
+@click.option(
+    "--guest-page",
+    metavar="URL",
+    help="Public address of the guest page, for the QR codes at bars and on receipts. An empty value removes it.",
+)
+@click.option(
+    "--ledger",
+    metavar="URL",
+    help="Address of a settlement service that gateways cannot find on their network, as https://HOST:PORT. An empty "
+    "value removes it.",
+)
+@click.option(
+    "--reissue-code/--no-reissue-code",
+    default=None,
+    help="Ask for a wristband's access code before replacing it (recommended). Each use prints a new PIN with which "
+    "a manager can override that.",
+)
+@seller_options
+def edit(  # noqa: PLR0913  (one for each option)
+    venue: Path,
+    cap: str | None,
+    rounding: str | None,
+    added: tuple[str, ...],
+    removed: tuple[str, ...],
+    fiscal: str | None,
+    *,
+    allow_ntag: bool,
+    newest_rules: bool,
+    courier_zones: tuple[tuple[str, int], ...],
+    large_top_up: str | None,
+    guest_page: str | None,
+    ledger: str | None,
+    reissue_code: bool | None,
+    **seller: str | None,
+) -> None:
+    """Change the venue configuration.
+
+    Distribute the change with 'tapmesh venue publish', or by file with 'tapmesh venue starter'.
+    """
+    with exit_on_error():
+        change = SettingsChange(
+            cap=cap,
+            rounding=rounding,
+            large_top_up=large_top_up,
+            added_zones=added,
+            removed_zones=removed,
+            courier_zones=courier_zones,
+            fiscal=fiscal,
+            guest_page=guest_page,
+            ledger=ledger,
+            reissue_code=reissue_code,
+            allow_ntag=allow_ntag,
+            newest_rules=newest_rules,
+            seller=seller_changes(seller, read_config(venue)) if set(seller.values()) != {None} else {},
+        )
+        result = trio.run(change_settings, venue, change)
+    _print_configuration(result.config)
+    if result.notes:
+        echo_lines(["", *result.notes])
+    if pin := result.pin:
+        echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
+
+
+@venue.command()
+@venue_option
+def show(venue: Path) -> None:
+    """Show the venue configuration and all enrolled devices."""
+    with exit_on_error():
+        sync_registry(venue)
+        authority = open_authority(venue / AUTHORITY_DIRECTORY)
+        config = read_config(venue)
+    warn_if_restored(venue)
+    if authority.root.is_test:
+        echo(TEST_EVENT)
+    echo(f"Venue fingerprint {authority.root.fingerprint}")
+    _print_configuration(config)
+    revoked = {statement.serial: statement.number for statement in authority.revocations()}
+    active = {certificate.serial for certificate in authority.active_devices()}
+    rows = [("Device", "Roles", "Fingerprint", "Status")]
+    for certificate in sorted(authority.issued(), key=lambda issued: issued.name):
+        status = "active" if certificate.serial in active else "retired"
+        if (number := revoked.get(certificate.serial)) is not None:
+            status = f"REVOKED (revocation {number})"
+        rows.append((certificate.name, roles_text(certificate), certificate.fingerprint, status))
+    echo_lines(["", *format_table(rows)])
+
+
+def _rounding_lines(config: VenueConfig) -> list[str]:
+    if config.cash_rounding_minor == NO_ROUNDING:
+        return []
+    return [f"Cash is rounded to {config.currency.format(config.cash_rounding_minor)}"]
+
+
+def _print_configuration(config: VenueConfig) -> None:
+    echo(f"Event: {config.name}")
+    echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}")
+    echo(f"Zones: {', '.join(config.zones)}")
+    echo_lines(f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
+    echo_lines(_rounding_lines(config))
+    if config.confirm_top_up_minor is not None:
+        echo(f"Top-ups above {config.currency.format(config.confirm_top_up_minor)} need a confirmation on the screen")
+    if config.fiscal is not None:
+        echo(f"Fiscal mode: {config.fiscal.name}. Every sale must reach the fiscal API within a day")
+    if config.guest_page:
+        echo(f"Guest page: {config.guest_page}")
+    if config.ledger:
+        echo(f"Ledger: {config.ledger}")
+    if config.chip_key_ids is not None:
+        echo(f"Keyed wristbands: {describe_setting(KeySettings.of(config))}")
+    if config.reissue_needs_code:
+        echo("Replacing a wristband needs its access code, or the manager's PIN")
+    echo_lines(describe_seller(config))
+    if config.rules < RULES_LATEST:
+        echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")
+    echo_lines(["", *limit_lines(config)])

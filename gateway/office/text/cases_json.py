@@ -1,0 +1,196 @@
+"""The JSON documents of `tapmesh cases` (docs/spec/cases.md). The text output is rendered from them too."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any, TypeAlias
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.entry import Entry
+from mesh.entries.transaction import Transaction
+from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
+from mesh.views.reports.top_up_search import TopUpMatches
+from mesh.views.wristbands.account import Basis, WristbandAccount
+from mesh.views.wristbands.cases import (
+    Branch,
+    BranchTap,
+    CaseSource,
+    DoubleSpendCase,
+    branch_name,
+    case_id,
+    cases_of,
+    read_entry,
+)
+from mesh.views.wristbands.evidence import DoubleSpendProof
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.other_hands import list_taps
+from mesh.views.wristbands.payouts import SignedPayout
+
+Fields: TypeAlias = dict[str, Any]
+
+
+def cases_document(source: CaseSource, cases: Iterable[DoubleSpendCase]) -> Fields:
+    return {**_currency_fields(source), "cases": [_case_fields(source, case) for case in cases]}
+
+
+def history_document(source: CaseSource, card: bytes) -> Fields:
+    account = source.account(card)
+    return {
+        **_currency_fields(source),
+        **_account_fields(card, account),
+        "reimbursed_minor": sum(credit.amount_minor for credit in account.borne if not credit.is_top_up),
+        "cases": [case.id for case in cases_of(source, card)],
+        "taps": [tap_fields(tap, account) for tap in list_taps(source, card)],
+        "payouts": [_payout_fields(source, payout) for payout in account.payouts],
+    }
+
+
+def _payout_fields(source: CaseSource, payout: SignedPayout) -> Fields:
+    return {
+        "id": payout.id.hex(),
+        "run": payout.body.run.hex(),
+        "claim": payout.body.claim.hex(),
+        "method": payout.body.method.name.lower(),
+        "amount_minor": payout.body.amount_minor,
+        "state": payout.state.value,
+        "manager": source.genesis(payout.log).certificate.name,
+        "time_ms": payout.time_ms,
+    }
+
+
+def search_document(source: CaseSource, matches: TopUpMatches, history: Fields | None) -> Fields:
+    top_ups = [
+        {
+            **_account_fields(match.card, source.account(match.card)),
+            "till": match.till,
+            "time_ms": match.time_ms,
+            "amount_minor": match.amount_minor,
+            "corrected_minor": match.corrected_minor,
+            "is_valid": match.is_valid,
+        }
+        for match in matches.best
+    ]
+    return {**_currency_fields(source), "top_ups": top_ups, "has_more": matches.has_more, "history": history}
+
+
+def top_up_credit_fields(recorded: RecordedTopUpCredit, reached: Sequence[str]) -> Fields:
+    return {
+        **_account_fields(recorded.card, recorded.account),
+        "till": recorded.till,
+        "is_new": recorded.is_new,
+        "reached": list(reached),
+        "outdated_devices": list(recorded.outdated_devices),
+    }
+
+
+def _currency_fields(source: CaseSource) -> Fields:
+    config = source.document()
+    return {
+        "currency": None if config is None else config.currency.code,
+        "exponent": None if config is None else config.currency.exponent,
+    }
+
+
+def _account_fields(card: bytes, account: WristbandAccount) -> Fields:
+    return {
+        "wristband": wristband_number(card),
+        "card": card.hex(),
+        "balance_minor": account.balance_minor,
+        "credited_top_ups_minor": sum(credit.amount_minor for credit in account.borne if credit.is_top_up),
+    }
+
+
+def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
+    return {
+        **_identity_fields(case.card, case.conflict.consumed),
+        **case.risk._asdict(),
+        "balance_minor": case.account.balance_minor,
+        "credited_minor": case.credited_minor,
+        "is_blocked": case.is_blocked,
+        "is_replaced": case.is_replaced,
+        "is_use_after_reissue": case.is_use_after_reissue,
+        "resolution": None if case.resolution is None else case.resolution.value,
+        "is_voided": case.conflict.basis is Basis.VOIDED,
+        "decision": _decision_fields(source, case),
+        "branches": [_branch_fields(branch, case.account) for branch in case.branches],
+    }
+
+
+def _identity_fields(card: bytes, consumed: bytes) -> Fields:
+    return {
+        "id": case_id(card, consumed),
+        "wristband": wristband_number(card),
+        "card": card.hex(),
+        "consumed": consumed.hex(),
+    }
+
+
+def _decision_fields(source: CaseSource, case: DoubleSpendCase) -> Fields | None:
+    if (signed := case.decision) is None:
+        return None
+    entry = read_entry(source, signed)
+    return {
+        "case": case_id(case.card, signed.body.consumed),
+        "action": signed.body.action.name.lower(),
+        "kept": branch_name(signed.body.kept) or None,
+        "manager": source.genesis(signed.log).certificate.name,
+        "time_ms": None if entry is None else entry.time_ms,
+    }
+
+
+def _branch_fields(branch: Branch, account: WristbandAccount) -> Fields:
+    taps = [tap_fields(tap, account) for tap in branch.taps]
+    return {"name": branch.name, "spent_minor": branch.spent_minor, "taps": taps}
+
+
+def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
+    transaction = tap.transaction
+    fields = _entry_fields(transaction, tap.genesis.certificate, tap.entry)
+    return {
+        "name": branch_name(transaction.written),
+        **fields,
+        **({"operation": "none", "amount_minor": 0} if transaction.is_stand_in else {}),
+        "balance_minor": None if (record := tap.record) is None else record.balance,
+        "moved_to": None if tap.moved_to is None else wristband_number(tap.moved_to),
+        "is_valid": transaction.is_posted,
+        "is_top_up_void": tap.is_top_up_void,
+        "is_credit": tap.is_credit,
+        "is_disputed": transaction.written in account.disputed,
+    }
+
+
+def _entry_fields(transaction: Transaction, device: DeviceCertificate, entry: Entry | None) -> Fields:
+    return {
+        "device": device.name,
+        "serial": str(device.serial),
+        "time_ms": None if entry is None else entry.time_ms,
+        "operation": transaction.named_operation.name.lower(),
+        "amount_minor": transaction.amount_minor,
+        "log": None if entry is None else entry.log_id.hex(),
+        "seq": transaction.seq,
+        "entry": None if entry is None else entry.id.hex(),
+    }
+
+
+def recorded_fields(recorded: RecordedDecision, reached: Sequence[str]) -> Fields:
+    case, draft = recorded.after, recorded.draft
+    return {
+        **_identity_fields(case.card, case.conflict.consumed),
+        "action": draft.decision.action.name.lower(),
+        "kept": branch_name(draft.decision.kept) or None,
+        "is_new": draft.is_new,
+        "balance_minor": case.account.balance_minor,
+        "credited_minor": case.credited_minor,
+        "above_cap_minor": draft.above_cap_minor,
+        "is_blocked": case.is_blocked,
+        "reached": list(reached),
+        "outdated_devices": list(recorded.outdated_devices),
+    }
+
+
+def proof_fields(proof: DoubleSpendProof) -> Fields:
+    taps = [
+        {"branch": branch_name(signed.tap.fact.written), **_entry_fields(signed.tap.fact, signed.device, signed.entry)}
+        for signed in sorted(proof.taps, key=lambda signed: signed.entry.time_ms)
+    ]
+    return {**_identity_fields(proof.card, proof.consumed), "taps": taps}

@@ -1,0 +1,83 @@
+"""The office's text about keyed wristbands, for `tapmesh venue keys`, `show` and `revoke`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from mesh.commands.unpublished import office_command
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.chip_keys import LAST_GENERATION
+from mesh.core.text import format_count
+from mesh.formatting.table import format_table
+from mesh.office.key_rollout import KeyHolder, KeyStatus, Readiness
+from mesh.views.membership.chip_keys import KeySettings
+
+_READINESS: Final = {
+    Readiness.READY: "ready",
+    Readiness.NOT_UPGRADED: "upgrade not reported: update and start it",
+    Readiness.NOT_SENT: "keys not sent: publish; if this lasts, enrol it again",
+    Readiness.UNCONFIRMED: "keys not confirmed",
+}
+_STILL_APPLIES: Final = "The offline limits and double-spend detection still apply."
+
+
+def describe_setting(settings: KeySettings) -> str:
+    if settings.is_on:
+        return f"on; unkeyed chips are {'declined' if settings.keyed_only else 'accepted'}"
+    return "off; wristbands that are already keyed keep paying" if settings.active else "off"
+
+
+def setting_lines(status: KeyStatus) -> list[str]:
+    settings = status.settings
+    rows = [("Keyed wristbands", describe_setting(settings))]
+    if settings.names:
+        generation = f"{settings.active} of {LAST_GENERATION} is active" if settings.active else "none is active"
+        if settings.distributed > settings.active:
+            generation += f"; {settings.distributed} was sent"
+        rows += [
+            ("Personalised by", "the office" if settings.in_bulk else "tills, at the first top-up"),
+            ("Key generation", generation),
+            ("Rotations left", _rotations_left(status)),
+        ]
+    return format_table(rows)
+
+
+def holder_lines(holders: Sequence[KeyHolder]) -> list[str]:
+    rows = [(holder.device.name, holder.zone or "unknown", _READINESS[holder.readiness]) for holder in holders]
+    return format_table([("Device", "Zone", "Status"), *rows]) if rows else []
+
+
+def waiting_lines(status: KeyStatus, verdict: str) -> Iterator[str]:
+    yield f"{verdict}: waiting for {len(status.waiting)} of {format_count(len(status.holders), 'device')}."
+    yield from (f"  {line}" for line in holder_lines(status.waiting))
+    yield "Start them, or send a courier there and back. Then repeat this command."
+    yield "If one may have been stolen, run 'tapmesh venue revoke'. If it was destroyed, run 'tapmesh venue retire'."
+
+
+def warning_lines(status: KeyStatus, venue: Path) -> Iterator[str]:
+    """Say what revoked devices can still do with their wristband keys, and what the operator can do about it."""
+    settings, rotate = status.settings, office_command(venue, "venue", "keys", "rotate")
+    if status.stolen_tills:
+        yield f"WARNING: all five wristband keys were sent to {_names(status.stolen_tills)} (revoked)."
+        yield "  A thief can read, copy, roll back, erase or lock any keyed wristband within reach, until the event"
+        yield f"  ends. No rotation prevents that. {_STILL_APPLIES}"
+    if status.stolen_readers:
+        yield f"WARNING: key generation {settings.distributed} was sent to {_names(status.stolen_readers)} (revoked)."
+        yield "  A thief can read, copy, roll back, erase or lock keyed wristbands within reach."
+        if status.rotations_left:
+            yield f"  Rotations left: {_rotations_left(status)}. Revoke every missing device, then run:"
+            yield f"  {rotate}"
+        else:
+            yield f"  All three rotations have been used. {_STILL_APPLIES}"
+    elif settings.distributed > max(settings.active, 1):
+        yield f"A revoked reader's key works until the rotation is finished with: {rotate}"
+
+
+def _rotations_left(status: KeyStatus) -> str:
+    return f"{status.rotations_left} of {LAST_GENERATION - 1}"
+
+
+def _names(devices: Iterable[DeviceCertificate]) -> str:
+    return ", ".join(device.name for device in devices)

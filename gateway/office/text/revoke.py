@@ -1,0 +1,215 @@
+"""The text of `tapmesh venue revoke`: the list of a device's entries, and the preview of a cutoff."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+from mesh.core.kinds import Kind, Operation
+from mesh.core.text import format_count
+from mesh.entries.sale import decode_sale
+from mesh.entries.table import kind_name
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.transaction import Transaction
+from mesh.errors import PeerError
+from mesh.formatting.labels import (
+    describe_device,
+    format_entries,
+    format_time,
+    money_format,
+    operation_label,
+    total_label,
+)
+from mesh.office.cutoff.effect import CutoffEffect, wristbands_of
+from mesh.office.cutoff.history import HistoryEntry
+from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options
+from mesh.office.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
+from mesh.office.revoke import DeviceRecord, RevocationPreview
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.top_up_voids import is_top_up_void
+
+_Money: TypeAlias = Callable[[int], str]
+_ROWS_AROUND: Final = 10
+_ITEMS_SHOWN_MAX: Final = 10
+_KIND_NAMES: Final[dict[int, str]] = {
+    Kind.BORNE: "reimbursement",
+    Kind.CARRIED: "courier pickup",
+    Kind.CATALOGUE: "price list",
+    Kind.CARD_KEY: "MAC key for small chips",
+    Kind.CHIP_KEY: "wristband key",
+    Kind.DEVICE: "enrolment",
+    Kind.END: "close or shutdown",
+    Kind.RECEIPT: "acknowledgement",
+    Kind.ACK_BATCH: "acknowledgement batch",
+    Kind.SALE: "receipt",
+    Kind.TILL: "drawer or sign-in",
+    Kind.VENUE_CHANGE: "configuration change",
+}
+
+
+def timeline_lines(record: DeviceRecord, around_ms: int | None) -> Iterator[str]:
+    """List the device's entries, or those near a time together with the last one before it."""
+    rows, money = build_timeline(record.history), _money_format(record)
+    if not rows:
+        yield f"This office has no entries of {describe_device(record.device)}. Sync with 'tapmesh venue publish'."
+        return
+    yield f"Entries of {describe_device(record.device)}, in local time by the device's clock:"
+    if around_ms is None:
+        yield from (_row_line(row, money) for row in rows)
+        return
+    split = sum(row.time_ms < around_ms for row in rows)
+    yield from (_row_line(row, money) for row in rows[max(0, split - _ROWS_AROUND) : split])
+    yield f"  ---- {_time(around_ms)} ----"
+    yield from (_row_line(row, money) for row in rows[split : split + _ROWS_AROUND])
+    cutoff = cutoff_before(rows, around_ms)
+    if cutoff is None:
+        yield "The order of the earlier entries is in doubt. See the notes in --list, and choose the last one to keep."
+    else:
+        option = cutoff.value if isinstance(cutoff, CutoffPreset) else cutoff
+        yield f"To keep the entries before that time: --cut {option}"
+    yield "A thief can set the clock. Check with the staff that the last entry to keep is theirs."
+
+
+def _row_line(row: TimelineRow, money: _Money) -> str:
+    notes = (
+        (row.is_backdated, "clock was set back"),
+        (row.is_forked, "after a fork"),
+        (row.is_unlinked, "does not follow the previous log"),
+    )
+    suffix = "".join(f" [{text}]" for applies, text in notes if applies)
+    return f"  {row.position!s:<19} {_time(row.entry.time_ms)}  {_describe(row.entry, money)}{suffix}"
+
+
+def _describe(entry: HistoryEntry, money: _Money) -> str:
+    with suppress(PeerError):
+        if entry.kind == Kind.TAP and (cards := wristbands_of(entry)):
+            tap = decode_tap(entry.body)
+            label = operation_label(tap.operation, is_void=is_top_up_void(tap))
+            return f"{label} {money(tap.amount_minor)}, wristband {wristband_number(cards[0])}"
+        if entry.kind == Kind.SALE:
+            sale = decode_sale(entry.body)
+            return f"receipt {sale.number}, {money(sum(tender.amount_minor for tender in sale.tenders))}"
+    return _kind(entry.kind)
+
+
+def preview_lines(preview: RevocationPreview) -> Iterator[str]:
+    """Describe a planned cutoff and its effect. For an unchanged cutoff, there are only its warnings."""
+    record, money = preview.record, _money_format(preview.record)
+    if preview.is_new:
+        yield f"Cutoff for {describe_device(record.device)}:"
+        yield from (f"  {line}" for line in _cutoff_lines(preview, money))
+        yield "Effect on the entries that this office has:"
+        yield from (f"  {line}" for line in _effect_lines(preview.effect, money))
+    else:
+        yield f"The cutoff for {describe_device(record.device)} stays as it is."
+    yield from (f"WARNING: {line}" for line in _warnings(preview.plan))
+
+
+def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:
+    cutoff, history = preview.plan.cutoff, preview.record.history
+    if not cutoff:
+        yield "None of its entries stay valid."
+    rows = build_timeline(history)
+    valid = {entry.id for one, log in history.logs.items() if one in cutoff for entry in log.chain_to(cutoff[one].id)}
+    for row in [row for row in rows if row.entry.id in valid][-1:]:
+        yield f"Last valid entry:   {_row_line(row, money)}"
+    for row in [row for row in rows if row.entry.id not in valid][:1]:
+        yield f"First invalid entry:{_row_line(row, money)}"
+    if cutoff:
+        yield f"The cutoff keeps entries in {format_count(len(cutoff), 'log')}."
+    if not rows or rows[-1].entry.id in valid:
+        yield "Entries that this office has not received yet will be invalid. To accept them later, sync with"
+        yield "'tapmesh venue publish' and move the cutoff. '--cut held' accepts all of them, including a thief's."
+        yield "A revoked device cannot sync. If you have its disk, import its entries with 'tapmesh device load'."
+
+
+def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
+    for label, kinds in (("Invalidated", effect.invalidated_kinds), ("Reinstated", effect.reinstated_kinds)):
+        if kinds:
+            yield f"{label} entries: {_summarise_kinds(kinds)}."
+    for text, transactions in (("will no longer count", effect.invalidated), ("will count again", effect.reinstated)):
+        if transactions:
+            yield f"{_summarise_transactions(transactions, money)} {text}."
+    if effect.approvals:
+        reserved = [f"{wristband_number(one.card)} ({money(one.amount_minor)})" for one in effect.approvals]
+        yield f"Still reserved for orders that this device may have completed: {_shorten(reserved)}."
+        yield "If it did not, release the money: see 'tapmesh venue release --help'."
+    changes = sorted(effect.balance_changes.items(), key=lambda item: (item[1], item[0]))
+    if not changes:
+        yield "No transaction that this office knows of is affected."
+        return
+    yield f"Wristbands affected: {len(changes)}."
+    for verb, sign in (("fall", -1), ("rise", 1)):
+        if amounts := sorted(((sign * change, card) for card, change in changes if sign * change > 0), reverse=True):
+            items = [f"{wristband_number(card)} ({money(amount)})" for amount, card in amounts]
+            yield f"Balances {verb} by {money(sum(amount for amount, _ in amounts))}: {_shorten(items)}."
+    for label, cards in (("Blocked", effect.blocked), ("No longer blocked", effect.unblocked)):
+        if cards:
+            yield f"{label}: {_shorten([wristband_number(card) for card in cards])}."
+    if effect.uncorroborated:
+        yield f"Of these, {_summarise_transactions(effect.uncorroborated, money)} are from before the cutoff."
+        yield "They belong to double spends that no other device confirmed, so a thief may have forged them."
+        yield "If a clone made them, first resolve any case that is still open: see 'tapmesh cases list'."
+    if any(tap.operation == Operation.SALE for tap in effect.invalidated):
+        yield "The bar is still paid for these sales, from the suspense account. No wristband is charged."
+    if any(tap.operation in {Operation.ISSUE, Operation.TOP_UP} for tap in effect.invalidated):
+        yield "If a guest did pay for one of these top-ups, credit it with 'tapmesh cases credit-top-up'."
+
+
+def _warnings(plan: CutoffPlan) -> Iterator[str]:
+    sync = "Sync with 'tapmesh venue publish', then repeat this command"
+    if plan.unstored:
+        yield (
+            f"this office lacks {format_entries(plan.unstored)} before the cutoff, so the effect shown is incomplete. "
+            f"A device accepts a log only once it has all entries up to the cutoff. {sync} with the same --cut."
+        )
+    if plan.lacking:
+        yield (
+            f"this office lacks at least {format_entries(plan.lacking)}, which will be invalid. {sync} with --cut held."
+        )
+    if plan.forked:
+        yield f"{plan.forked} logs are valid only up to a fork or a bad signature. To keep more, use --cut LOG:SEQ."
+    if plan.unordered:
+        positions = [CutoffPosition(head.log_id.hex()[:12], head.seq) for head in plan.unordered[:_ITEMS_SHOWN_MAX]]
+        yield (
+            "some invalid entries are dated before the cutoff, but nothing proves that they are older. A thief may "
+            "have set the clock back. Only if the device was restored from a backup, check them with --list and add "
+            f"{as_options(positions)}"
+        )
+    if plan.by_clock:
+        yield (
+            f"{plan.by_clock} payment entries stay valid only because of their timestamps, which a thief can forge. "
+            "Prefer a --cut that --list shows."
+        )
+    if plan.left_out:
+        yield f"{plan.left_out} logs did not fit into the cutoff: none of their entries are valid."
+
+
+def _money_format(record: DeviceRecord) -> _Money:
+    """Fall back to minor units: a broken configuration must not block a revocation."""
+    return money_format(None if record.config is None else record.config.currency)
+
+
+def _summarise_kinds(counts: Mapping[int, int]) -> str:
+    return ", ".join(f"{count} x {_kind(kind)}" for kind, count in sorted(counts.items()))
+
+
+def _summarise_transactions(transactions: Sequence[Transaction], money: _Money) -> str:
+    sums: dict[Operation, list[int]] = {}
+    for transaction in {transaction.entry_id: transaction for transaction in transactions}.values():
+        sums.setdefault(transaction.named_operation, []).append(transaction.amount_minor)  # A reissue has two sides.
+    return ", ".join(f"{len(each)} x {total_label(one)} ({money(sum(each))})" for one, each in sorted(sums.items()))
+
+
+def _shorten(items: Sequence[str]) -> str:
+    more = len(items) - _ITEMS_SHOWN_MAX
+    return ", ".join(items[:_ITEMS_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def _kind(kind: int) -> str:
+    return _KIND_NAMES.get(kind) or kind_name(kind).lower().replace("_", " ")
+
+
+def _time(time_ms: int) -> str:
+    return format_time(time_ms, "%Y-%m-%d %H:%M:%S", zone=None)

@@ -1,1 +1,0 @@
-"""`tapmesh payouts`. It is in this package because it needs the client for the settlement service."""

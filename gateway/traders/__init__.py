@@ -1,5 +1,0 @@
-"""Traders: their bars, payments and signed statements (docs/spec/statement.md).
-
-`book` has the managers' records, `figures` the money rules, and `accounts` applies both to a device's or a ledger's
-logs. These and `statement` are pure. `office` signs, `evidence` writes and verifies files, and `cli` has the commands.
-"""

@@ -1,0 +1,1 @@
+"""Tables, phrases and the night report as plain text, for commands and pages alike."""

@@ -1,0 +1,55 @@
+"""List the open approvals that the office knows of, and release them as a manager."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.core.approval import Approval
+from mesh.core.kinds import Kind, Lane
+from mesh.entries.wristband_record import key_id
+from mesh.errors import LocalError
+from mesh.office.manager import open_manager
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, find_device, open_authority
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.number import find_wristband
+
+
+@dataclass(frozen=True, slots=True)
+class OpenApproval:
+    approval: Approval
+    device_name: str
+
+
+def find_open_approvals(views: DeviceViews, number: str | None = None) -> list[OpenApproval]:
+    """Return those of the wristband with this number, or of all. Raises `NoSuchWristband`."""
+    if number is None:
+        approvals = views.approvals.all_open()
+    else:
+        approvals = views.approvals.open(find_wristband(number, views.cards.cards()))
+    return [OpenApproval(approval, _device_name(views, approval)) for approval in approvals]
+
+
+def _device_name(views: DeviceViews, approval: Approval) -> str:
+    return " or ".join(device.name for device in views.devices.sealing(approval.device)) or approval.device.hex()
+
+
+async def list_approvals(venue: Path) -> list[OpenApproval]:
+    async with open_manager(venue) as device:
+        return find_open_approvals(device.views)
+
+
+async def release_approvals(venue: Path, number: str | None, device_name: str | None = None) -> list[OpenApproval]:
+    """Sign a release of each open approval of a wristband or a device, and return them. Raises `LocalError`."""
+    async with open_manager(venue) as device:
+        if device.certificate.serial in device.trust.revocations:
+            raise LocalError(f"{device.certificate.name} is revoked, so other devices will not accept its release")
+        found = find_open_approvals(device.views, number)
+        if device_name is not None:
+            named = find_device(open_authority(venue / AUTHORITY_DIRECTORY), device_name)
+            if not named:
+                raise LocalError(f"no device is named {device_name!r}. 'tapmesh venue show' lists the devices")
+            found = [one for one in found if one.approval.device in {key_id(holder.log_key) for holder in named}]
+        for one in found:
+            await device.append(Lane.CONTROL, Kind.APPROVAL_RELEASE, one.approval.encode_release())
+        return found

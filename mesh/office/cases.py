@@ -1,0 +1,160 @@
+"""Record a manager's decisions about wristbands in the office's log."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.currency import Currency
+from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.entries.case_decision import CaseAction
+from mesh.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
+from mesh.entries.wristband_record import key_id
+from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.office.manager import open_manager
+from mesh.office.venue import NoDocument
+from mesh.shell.devices.device import Device
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, find_device, open_authority
+from mesh.shell.service.cases import open_cases
+from mesh.views.config.document import VenueConfig
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.cases import CaseSource, DoubleSpendCase, select_wristband
+from mesh.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
+from mesh.views.wristbands.other_hands import select_dispute
+from mesh.views.wristbands.reimbursements import preview_decision
+from mesh.views.wristbands.reissues import outgoing_reissues
+from mesh.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_decision, require_decision_rules
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedDecision:
+    before: DoubleSpendCase
+    draft: DecisionDraft
+    currency: Currency
+    outdated_devices: tuple[str, ...]
+    """The names of the devices that will ignore the decision until they are updated."""
+
+    @property
+    def after(self) -> DoubleSpendCase:
+        """The case with the wristband's new account."""
+        return replace(self.before, account=self.draft.account)
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedTopUpCredit:
+    card: bytes
+    till: str
+    is_new: bool
+    posted: int
+    """The number of top-ups of this till and amount that have a valid entry."""
+    account: WristbandAccount
+    """The wristband's account with the credit."""
+    currency: Currency
+    outdated_devices: tuple[str, ...]
+
+
+def plan_decision(
+    source: CaseSource,
+    views: DeviceViews,
+    name: str,
+    action: CaseAction,
+    keep: str | None,
+    first: str | None = None,
+    last: str | None = None,
+) -> RecordedDecision:
+    """Return a decision and its effect, without signing it. :func:`select_dispute` describes the arguments.
+
+    Raises `LocalError` if the case is unknown or the decision is refused.
+    """
+    if (config := views.venue.document()) is None:
+        raise NoDocument(f"the office has no readable venue configuration: {views.venue.problem()}")
+    require_decision_rules(config)
+    selection = select_dispute(source, name, keep, first, last)
+    draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
+    outdated = _outdated_devices(views, min(config.rules, RULES_ACCOUNTS))
+    return RecordedDecision(selection.case, draft, config.currency, outdated)
+
+
+async def record_decision(
+    venue: Path, name: str, action: CaseAction, keep: str | None, first: str | None = None, last: str | None = None
+) -> RecordedDecision:
+    """Sign the result of :func:`plan_decision`, unless it is already in effect."""
+    async with _open_deciding_manager(venue) as (device, _):
+        with open_cases(venue / MANAGER_DIRECTORY) as source:
+            planned = plan_decision(source, device.views, name, action, keep, first, last)
+        if planned.draft.is_new:
+            await device.append(Lane.CONTROL, planned.draft.decision.kind, planned.draft.decision.encode())
+        return planned
+
+
+async def record_top_up_credit(venue: Path, number: str, amount: str, till: str, count: int) -> RecordedTopUpCredit:
+    """Sign that `count` top-ups of this amount at a till are missing, unless that is already in effect.
+
+    Raises `LocalError` if the wristband or the till is unknown, or the credit is refused.
+    """
+    async with _open_deciding_manager(venue) as (device, config):
+        require_decision_rules(config, RULES_ACCOUNTS)
+        certificate, amount_minor = _find_former_till(venue, device.views, till), config.currency.parse(amount)
+        if not 0 < amount_minor * max(1, count) <= AMOUNT_MINOR_MAX or amount_minor > config.caps.top_up_minor:
+            cap = config.currency.format(config.caps.top_up_minor)
+            raise CannotResolve(f"a top-up must be above 0 and at most {cap}. For several equal top-ups, use --count")
+        with open_cases(venue / MANAGER_DIRECTORY) as source:
+            card = select_wristband(source, number)
+            account = source.account(card)
+        credit = draft_top_up_credit(card, account, key_id(certificate.log_key), amount_minor, count)
+        posted = count_posted(account, key_id(certificate.log_key), amount_minor)
+        if credit is not None:
+            after = preview_decision(account, credit, config.rules)
+            if after.balance_minor < min(0, account.balance_minor) and outgoing_reissues(account):
+                raise CannotResolve(
+                    "the earlier credit was larger, and the guest has already moved it to a new wristband"
+                )
+            await device.append(Lane.CONTROL, Kind.TOP_UP_CREDIT, credit.encode())
+            account = after
+        outdated = _outdated_devices(device.views, RULES_ACCOUNTS)
+        return RecordedTopUpCredit(
+            card, certificate.name, credit is not None, posted, account, config.currency, outdated
+        )
+
+
+@asynccontextmanager
+async def _open_deciding_manager(venue: Path) -> AsyncIterator[tuple[Device, VenueConfig]]:
+    async with open_manager(venue) as device:
+        config = device.venue.document()
+        if config is None:
+            raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
+        require_decision_rules(config)
+        if device.certificate.serial in device.trust.revocations:
+            raise CannotResolve(f"{device.certificate.name} is revoked, so its decision would have no effect")
+        yield device, config
+
+
+def _find_former_till(venue: Path, views: DeviceViews, name: str) -> DeviceCertificate:
+    """Find a retired or revoked till. One in service could sign a further top-up, which would end the credit."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    in_service = {one.log_key for one in authority.active_devices() if one.serial not in views.trust.revocations}
+    tills = [device for device in find_device(authority, name) if Role.TILL in device.roles]
+    former = list({till.log_key: till for till in tills if till.log_key not in in_service}.values())
+    if not tills:
+        raise CannotResolve(f"no till is named {name!r}. 'tapmesh venue show' lists the devices")
+    if not former:
+        raise CannotResolve(
+            f"{tills[0].name} is still in service, so the top-up may still sync. If its data is lost, first retire it "
+            "with 'tapmesh venue retire', or revoke it if it was stolen"
+        )
+    if len(former) > 1:
+        fingerprints = ", ".join(till.fingerprint for till in former)
+        raise CannotResolve(f"several former tills are named {name!r}. Give one of their fingerprints: {fingerprints}")
+    return former[0]
+
+
+def _outdated_devices(views: DeviceViews, rules: int) -> tuple[str, ...]:
+    """Name the devices that are known to run an older version. A gateway without a ledger never reports one."""
+    trust = views.trust
+    started = (one for one in views.devices.all() if trust.logs_of(one.serial) and one.serial not in trust.revocations)
+    behind = views.rules.behind(started, rules)
+    return tuple(one.name for one in behind if one.roles & SELLING or views.rules.known(one.serial) > RULES_INITIAL)

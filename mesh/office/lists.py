@@ -1,0 +1,260 @@
+"""The office's lists: prices, staff, stock deliveries and vouchers.
+
+Each `plan_*` function checks a list and returns what would be published, without writing. Each `record_*` function
+appends that to the manager's control log, from where it replicates. A new price or staff list supersedes all that the
+manager knows, while deliveries add up. Vouchers need no entry, because registers verify them with a shared key.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from mesh.core.codec import Value, encode
+from mesh.core.currency import Currency
+from mesh.core.device_name import folded_name
+from mesh.core.kinds import Kind, Lane
+from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
+from mesh.entries.stock import Delivery
+from mesh.errors import LocalError
+from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX
+from mesh.office.manager import open_manager
+from mesh.office.state import OfficeState
+from mesh.shell.devices.device import require_edit_quota
+from mesh.spreadsheets.prices import PriceRow
+from mesh.spreadsheets.staff import StaffRow
+from mesh.views.lists.catalogue import product_name
+from mesh.views.lists.numbering import stable_numbers
+from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
+
+_PIN_MIN: Final = 1000
+_PINS: Final = 9000
+"""The number of four-digit PINs without a leading zero."""
+_PIN_TO_GENERATE: Final = bytes(HASH_BYTES)
+"""Placeholder for a PIN's hash in a planned staff list."""
+
+
+class ListRejected(LocalError):
+    """A list is too large or inconsistent; nothing was changed."""
+
+
+def _require_fit(body: bytes, advice: Callable[[], str]) -> None:
+    if len(body) > ENTRY_BODY_BYTES_MAX:
+        raise ListRejected(
+            f"the list needs {len(body)} bytes, but the total size limit is {ENTRY_BODY_BYTES_MAX}; nothing was "
+            f"published. {advice()}"
+        )
+
+
+# -- Prices ------------------------------------------------------------------------------------------------------------
+
+
+def plan_prices(office: OfficeState, rows: Sequence[PriceRow]) -> Catalogue:
+    """Return the list that would be published, which is the current one if nothing changes."""
+    current = office.views.catalogue.rivals()
+    catalogue = build_catalogue(rows, current, office.views.catalogue.known())
+    if current != [catalogue]:
+        require_edit_quota(office.usage)
+    return catalogue
+
+
+async def record_prices(venue: Path, rows: Sequence[PriceRow]) -> Catalogue:
+    """Publish a price list and return it. Idempotent."""
+    async with open_manager(venue) as device:
+        catalogue = plan_prices(OfficeState.of(venue, device), rows)
+        if device.views.catalogue.rivals() != [catalogue]:
+            await device.append(Lane.CONTROL, Kind.CATALOGUE, catalogue.encode())
+    return catalogue
+
+
+def build_catalogue(rows: Sequence[PriceRow], current: Sequence[Catalogue], known: Sequence[Catalogue]) -> Catalogue:
+    """Return the list that replaces the `current` ones, or raise :class:`ListRejected` if devices would reject it."""
+    products = assign_numbers(rows, known)
+    if len(current) == 1 and current[0].products == products:
+        return current[0]
+    for product in products:
+        if len(longest := max(product.bars, key=len, default="")) > NAME_CHARS_MAX:
+            raise ListRejected(
+                f"{product.name} has a bar whose name exceeds {NAME_CHARS_MAX} characters: "
+                f"{longest[:NAME_CHARS_MAX]!r}...; nothing was published. Separate the bars with commas"
+            )
+    body = Catalogue(products, tuple(catalogue.digest for catalogue in current)).encode()
+    _require_fit(body, partial(_describe_sizes, products))
+    return decode_catalogue(body)
+
+
+def _describe_sizes(products: Sequence[Product]) -> str:
+    """Name the columns that take the most space, with the remedy for the largest."""
+    columns: dict[tuple[str, str], list[Value]] = {
+        ("product names", "Shorten the names"): [product.name for product in products],
+        ("categories", "Shorten the categories"): [product.category for product in products if product.category],
+        ("bars", "Leave the column 'bars' empty for products that most bars sell"): [
+            list(product.bars) for product in products if product.bars
+        ],
+        ("time-based prices", "Leave those cells empty where the regular price applies"): [
+            list(map(list, product.hours)) for product in products if product.hours
+        ],
+    }
+    sizes = sorted(((len(encode(values)), *key) for key, values in columns.items() if values), reverse=True)
+    shares = ", ".join(f"{column} take {size} bytes" for size, column, _ in sizes)
+    return f"Of these, {shares}. {sizes[0][2]}, or list fewer products"
+
+
+def assign_numbers(rows: Sequence[PriceRow], before: Sequence[Catalogue]) -> tuple[Product, ...]:
+    """Turn rows into numbered products. `before` has every earlier list, newest first."""
+    published = ((product.number, product.name) for catalogue in before for product in catalogue.products)
+    numbers = stable_numbers((row.name for row in rows), published)
+    return tuple(_product(row, numbers) for row in rows)
+
+
+def _product(row: PriceRow, numbers: Mapping[str, int]) -> Product:
+    number, deposit = numbers[row.name.casefold()], numbers[row.deposit.casefold()] if row.deposit else 0
+    simple = Product(number, row.name, row.category, row.price_minor, row.rate)
+    return replace(
+        simple, away_rate=row.away_rate, deposit=deposit, staff_minor=row.staff_minor, hours=row.hours, bars=row.bars
+    )
+
+
+# -- Staff -------------------------------------------------------------------------------------------------------------
+
+
+def plan_staff(office: OfficeState, people: Sequence[StaffRow]) -> StaffList:
+    """Return the list that would be published, which is the current one if nothing changes. Generates no PINs.
+
+    Cashiers keep their PINs unless the list has new ones. One who returns gets the old number and a new PIN.
+    """
+    current = office.views.staff.rivals()
+    before = current[0] if current else StaffList(secrets.token_bytes(SALT_BYTES), ())
+    published = ((one.number, one.name) for staff in office.views.staff.known() for one in staff.cashiers)
+    numbers = stable_numbers((person.name for person in people), published)
+    cashiers = tuple(Cashier(numbers[person.name.casefold()], person.name, _PIN_TO_GENERATE) for person in people)
+    planned = StaffList(before.salt, cashiers, tuple(staff.digest for staff in current))
+    _require_fit(planned.encode(), lambda: "Shorten the names")  # Before hashing, which takes 20 ms for each PIN.
+    hashes = _known_hashes(people, before)
+    cashiers = tuple(replace(cashier, hash=hashes.get(cashier.name, cashier.hash)) for cashier in cashiers)
+    if len(current) == 1 and before.cashiers == cashiers:
+        return before
+    require_edit_quota(office.usage)
+    return replace(planned, cashiers=cashiers)
+
+
+def _known_hashes(people: Sequence[StaffRow], before: StaffList) -> dict[str, bytes]:
+    """Return the hashes of the supplied and retained PINs by name. Raise if two people would share one."""
+    retained = {cashier.name.casefold(): cashier.hash for cashier in before.cashiers}
+    owners = dict[bytes, str]()
+    for person in people:
+        hashed = hash_pin(person.pin, before.salt) if person.pin else retained.get(person.name.casefold())
+        if hashed is not None and owners.setdefault(hashed, person.name) != person.name:
+            raise ListRejected(
+                f"{owners[hashed]} and {person.name} would have the same PIN, because an empty cell keeps the current "
+                "one. Nothing was published: give one of them another PIN and try again"
+            )
+    return {name: hashed for hashed, name in owners.items()}
+
+
+async def record_staff(venue: Path, people: Sequence[StaffRow]) -> tuple[StaffList, dict[str, str]]:
+    """Publish a staff list, and return it with the supplied and generated PINs by name."""
+    async with open_manager(venue) as device:
+        planned = plan_staff(OfficeState.of(venue, device), people)
+        if device.views.staff.rivals() == [planned]:
+            return planned, {}
+        pins = {person.name: person.pin for person in people if person.pin}
+        taken = {_PIN_TO_GENERATE, *(cashier.hash for cashier in planned.cashiers)}
+        cashiers = []
+        for cashier in planned.cashiers:
+            hashed = cashier.hash
+            if hashed == _PIN_TO_GENERATE:
+                while hashed in taken:
+                    pins[cashier.name] = str(_PIN_MIN + secrets.randbelow(_PINS))
+                    hashed = hash_pin(pins[cashier.name], planned.salt)
+                taken.add(hashed)
+            cashiers.append(replace(cashier, hash=hashed))
+        body = replace(planned, cashiers=tuple(cashiers)).encode()
+        await device.append(Lane.CONTROL, Kind.STAFF, body)
+    return decode_staff(body), pins
+
+
+# -- Stock -------------------------------------------------------------------------------------------------------------
+
+
+def stranded_stock_warnings(office: OfficeState, after: Catalogue) -> list[str]:
+    """Return a warning for each delivered product that the list `after` drops or renames."""
+    names = {one.number: one.name for catalogue in office.views.catalogue.rivals() for one in catalogue.products}
+    deliveries = defaultdict[int, list[str]](list)
+    bars = office.views.stock.bar_names(())
+    for (bar, product), quantity in office.views.stock.delivered().items():
+        if quantity and product in names and after.product(product) is None:
+            deliveries[product].append(f"{quantity} to {bars[bar]}")
+    return [
+        f"WARNING: {names[product]} is no longer on the price list, but has stock (delivered: {', '.join(places)}). "
+        "Stock does not follow a new name, and the online shop can no longer order the old one. If you renamed it, "
+        "publish the old name again, or record the remaining stock under the new name with 'tapmesh stock deliver'."
+        for product, places in deliveries.items()
+    ]
+
+
+def plan_delivery(office: OfficeState, quantities: Mapping[tuple[str, int], int], *, again: bool) -> Delivery | None:
+    """Check quantities by (bar, product number). Return None for a duplicate delivery, unless `again` is set."""
+    stock = office.views.stock
+    places = Delivery(quantities).places
+    repeats = [delivery.again for delivery in stock.deliveries() if delivery.places == places]
+    if repeats and not again:
+        return None
+    delivered = stock.delivered()
+    for (bar, product), quantity in quantities.items():
+        available = delivered.get((folded_name(bar), product), 0)
+        if available + quantity < 0:
+            name = product_name(office.views.catalogue, product)
+            raise ListRejected(
+                f"cannot remove {-quantity} {name} from {bar}: only {available} were delivered there. Nothing was "
+                "recorded: correct the list and try again"
+            )
+    delivery = Delivery(quantities, max(repeats, default=-1) + 1)
+    _require_fit(delivery.encode(), lambda: "Split the list into smaller files")
+    require_edit_quota(office.usage)
+    return delivery
+
+
+async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int], *, again: bool) -> bool:
+    """Publish a delivery. Return False if it is a duplicate; see :func:`plan_delivery`."""
+    async with open_manager(venue) as device:
+        delivery = plan_delivery(OfficeState.of(venue, device), quantities, again=again)
+        if delivery is not None:
+            await device.append(Lane.CONTROL, Kind.STOCK, delivery.encode())
+        return delivery is not None
+
+
+# -- Vouchers ----------------------------------------------------------------------------------------------------------
+
+
+class NoVoucherKey(LocalError):
+    """The venue has no shared key with which registers could verify vouchers."""
+
+
+@dataclass(frozen=True, slots=True)
+class VoucherBatch:
+    numbers: tuple[str, ...]
+    worth_minor: int
+    currency: Currency
+
+
+async def make_vouchers(venue: Path, count: int, face_value: str) -> VoucherBatch:
+    """Generate vouchers with consecutive serials from a random start, so that offices need not coordinate."""
+    async with open_manager(venue) as device:
+        document = device.venue.document()
+        key = None if document is None else device.views.card_mac_key(document)
+    if document is None or key is None:
+        raise NoVoucherKey(
+            "this event predates voucher support, so its registers have no voucher key; no file was written. See "
+            "'tapmesh venue edit --allow-ntag', which creates the key"
+        )
+    value_minor = document.currency.parse(face_value)
+    first = secrets.randbelow(10**SERIAL_DIGITS - count + 1)
+    numbers = tuple(make_voucher_number(key, value_minor, first + offset) for offset in range(count))
+    return VoucherBatch(numbers, value_minor, document.currency)

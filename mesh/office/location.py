@@ -1,0 +1,48 @@
+"""Recognise event directories, and remember the one that was used last."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from mesh.shell.service.settings import STATE_VARIABLE
+from mesh.shell.system.files import replace_advisory_file
+
+_ROOT_KEY: Final = Path("authority", "root.key")
+"""Spelled out, because most commands start without importing the office's modules."""
+
+
+def is_venue(directory: Path) -> bool:
+    return os.path.isfile(directory / _ROOT_KEY)  # noqa: PTH113 - `Path.is_file` raises for another user's directory
+
+
+def remember_venue(directory: Path) -> None:
+    """Record the event that this user works on. A home directory that cannot be written is no error."""
+    if is_venue(directory) and last_venue() != directory.resolve():
+        with suppress(OSError, RuntimeError):
+            _state_file().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            replace_advisory_file(_state_file(), os.fsencode(directory.resolve()))
+
+
+def nearby_venues() -> list[Path]:
+    try:
+        here = Path.cwd()
+        visible = (path for path in here.iterdir() if not path.name.startswith("."))
+        return [here] if is_venue(here) else sorted({path.resolve() for path in visible if is_venue(path)})
+    except OSError:
+        return []
+
+
+def last_venue() -> Path | None:
+    try:
+        path = Path(os.fsdecode(_state_file().read_bytes()))
+    except (OSError, RuntimeError):
+        return None
+    return path if path.is_absolute() else None
+
+
+def _state_file() -> Path:
+    """Raises `RuntimeError` if the user has no home directory."""
+    return Path(os.environ.get(STATE_VARIABLE) or Path.home() / ".local/state", "tapmesh", "last-venue")

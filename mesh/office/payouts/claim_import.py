@@ -1,0 +1,136 @@
+"""Claims from a spreadsheet, for guests who write to the organiser.
+
+An imported claim's id is a keyed hash of its contents. Importing a row again therefore gives the same claim, even in a
+restored office, and a claim whose transfer was returned stays returned. The column `attempt` makes a new claim with the
+same bank details.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
+from mesh.errors import LocalError
+from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.commitments import Commitments
+from mesh.office.payouts.payee import Payee, make_payee
+from mesh.spreadsheets.columns import words_of
+from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
+from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, is_decorated, is_remark, lone_text, total_subject
+from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
+from mesh.views.wristbands.number import DIGITS
+
+_COLUMNS: Final = ("wristband", "account holder", "iban")
+_OPTIONAL_COLUMNS: Final = ("first name", "last name", "account number", "bic", "address", "donation", "attempt")
+_GENERAL_NAME_HEADINGS: Final = frozenset({"name", "nom", "naam", "nombre", "nome"})
+_YES: Final = frozenset("yes y x true 1 ja j wahr oui vrai si donate donation spende don".split())
+_NO: Final = frozenset({"", *"no n false 0 nein falsch non faux nee".split()})
+_SEPARATORS: Final = re.compile(r"[-\s'#\u2010-\u2015\u2212]")
+
+
+class BadClaimList(LocalError):
+    """The list is invalid. The message gives each error with its line, and quotes no bank details."""
+
+
+class WristbandIndex:
+    """Finds wristbands by number in constant time."""
+
+    def __init__(self, wristbands: Iterable[bytes]) -> None:
+        self._by_number = defaultdict[str, list[bytes]](list)
+        for wristband in wristbands:
+            self._by_number[wristband.hex()[:DIGITS]].append(wristband)
+
+    def find(self, number: str) -> bytes:
+        """Return the only wristband whose id starts with `number`, or raise `LocalError`."""
+        digits = _SEPARATORS.sub("", number).lower()
+        if not re.fullmatch(f"[0-9a-f]{{{DIGITS},{2 * WRISTBAND_ID_BYTES}}}", digits):
+            raise LocalError("a wristband number such as 3f9a-77c2 is required (format the column as text)")
+        matches = [one for one in self._by_number.get(digits[:DIGITS], ()) if one.hex().startswith(digits)]
+        if not matches:
+            raise LocalError(f"wristband {quoted(number)} is unknown: check the number, or sync the office")
+        if len(matches) > 1:
+            ids = " or ".join(sorted(one.hex() for one in matches))
+            raise LocalError(f"several wristbands have the number {number}: enter the guest's in full, {ids}")
+        return matches[0]
+
+
+def read_claims(
+    data: bytes, wristbands: WristbandIndex, commitments: Commitments, time_ms: int, *, note: Note = ignore_note
+) -> list[Claim]:
+    """Return the distinct claims in file order, or raise :class:`BadClaimList`."""
+    try:
+        sheet = _find_list(data, note)
+    except BadSheet as error:
+        raise _list_error(str(error)) from error
+    skipped = SkippedRows(sheet)
+    rows = [(line, cells) for line, cells in sheet.rows if not _skip(sheet, line, cells, skipped)]
+    skipped.report(note)
+    problems, claims = skipped.unusable_cells(), dict[bytes, Claim]()
+    for line, cells in rows:
+        try:
+            if any(map(str.strip, cells[len(sheet.names) :])):
+                raise LocalError(f"{sheet.misfit(cells)} (quote cells that contain the separator)")
+            claim = _parse_row(_with_full_name(sheet, sheet.texts(cells)), wristbands, commitments, time_ms)
+        except LocalError as error:
+            problems.setdefault(line, f"{sheet.place(line)}: {error}")
+        else:
+            claims.setdefault(claim.id, claim)
+    if problems or not claims:
+        raise _list_error(format_problems([problems[line] for line in sorted(problems)]) or "the list has no claims")
+    return list(claims.values())
+
+
+def _find_list(data: bytes, note: Note) -> Sheet:
+    sheet = find_table(data, _COLUMNS, _COLUMNS[:1], note, _OPTIONAL_COLUMNS)
+    sheet.note_columns(note)
+    if sheet.columns.keys().isdisjoint(("iban", "account number", "donation")):
+        raise BadSheet(f"{sheet.place(sheet.header)}: missing column 'iban'")
+    return sheet
+
+
+def _skip(sheet: Sheet, line: int, cells: list[str], skipped: SkippedRows) -> bool:
+    """Record a row that is not a claim, and return True for it."""
+    text = lone_text(cells)
+    if text is not None and (is_decorated(text) or is_remark(text)):
+        skipped.add("as a heading or comment", line)
+    elif not sheet.texts(cells).get("iban") and total_subject(next(filter(str.strip, cells), "")) is not None:
+        skipped.add(AS_TOTAL, line)
+    else:
+        return False
+    return True
+
+
+def _with_full_name(sheet: Sheet, texts: dict[str, str]) -> dict[str, str]:
+    """Beside `Vorname`, the column `Name` is the last name. A column `Kontoinhaber` is always the whole name."""
+    first, name, last = (texts.get(column, "") for column in ("first name", "account holder", "last name"))
+    if not name or sheet.names[sheet.columns["account holder"]] in _GENERAL_NAME_HEADINGS:
+        name = name if first and last and name else " ".join(filter(None, (first, name, last)))
+    return texts | {"account holder": name}
+
+
+def _parse_row(texts: Mapping[str, str], wristbands: WristbandIndex, commitments: Commitments, time_ms: int) -> Claim:
+    wristband, payee = wristbands.find(texts["wristband"]), _parse_payee(texts)
+    attempt = re.fullmatch(r"([1-9][0-9]?)(?:[.,]0+)?", texts.get("attempt") or "1")
+    if attempt is None:
+        raise LocalError("'attempt' must be empty or a number from 1 to 99")
+    return Claim(commitments.imported_claim_id(wristband, payee, int(attempt[1])), wristband, time_ms, payee)
+
+
+def _parse_payee(texts: Mapping[str, str]) -> Payee | None:
+    account, donation = texts.get("iban") or texts.get("account number", ""), words_of(texts.get("donation", ""))
+    if donation not in _YES | _NO:
+        raise LocalError("'donation' must be yes, no or empty")
+    if donation in _YES:
+        if account:
+            raise LocalError("the row has both a donation and an account: remove one")
+        return None
+    if not account:
+        raise LocalError("the IBAN is missing")
+    return make_payee(texts["account holder"], account, texts.get("bic", ""), texts.get("address", ""))
+
+
+def _list_error(problems: str) -> BadClaimList:
+    return BadClaimList(f"{problems}. Nothing was imported: correct the list and try again")

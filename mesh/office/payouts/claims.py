@@ -1,0 +1,194 @@
+"""What the office does with claims: fetch, import, choose, reject and erase them."""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from mesh.office.payouts.claim import BadClaim, Claim, seal_claim
+from mesh.office.payouts.claim_import import WristbandIndex, read_claims
+from mesh.office.payouts.claim_store import ClaimStore, open_claim_store
+from mesh.office.payouts.commitments import Commitments
+from mesh.office.payouts.guest_page import GuestPageClient, claim_key
+from mesh.office.payouts.planning import event_config
+from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
+from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims, destination
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.service.night import open_holdings
+from mesh.spreadsheets.grid import Note
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.number import find_wristband, wristband_number
+from mesh.views.wristbands.payouts import PayoutState
+
+_SEED_BYTES: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched:
+    on_page: int
+    new: int
+    unreadable: Sequence[bytes]
+    """The ids of the claims that are damaged or invalid. They are not stored."""
+    withdrawn: int = 0
+    """The number of stored claims that another copy of the office has rejected or erased."""
+
+
+@dataclass(frozen=True, slots=True)
+class Imported:
+    new: int
+    known: int
+    statuses: Counter[ClaimStatus]
+    """Of all the list's claims. Empty after a dry run."""
+    already_paid: Sequence[bytes] = ()
+    """The wristbands of the new claims whose balance has gone to another claim."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claims:
+    """The claims of an event directory. `page` is None if the event has no guest page, or it is not to be used."""
+
+    store: ClaimStore
+    commitments: Commitments
+    page: GuestPageClient | None
+
+    def fetch(self) -> Fetched:
+        """Store the page's new claims, all or none. They also stay on the page, for a restored office.
+
+        Claims that another copy of the office has taken off the page are rejected here too.
+        """
+        if self.page is None:
+            return Fetched(0, 0, ())
+        absent = self.store.expected_on_page()
+        known, new, unreadable, count = self.store.ids(), list[tuple[bytes, bytes]](), list[bytes](), 0
+        for claim_id, sealed in self.page.fetch_claims():
+            count += 1
+            absent.discard(claim_id)
+            if claim_id in known:
+                continue
+            if self._is_valid(claim_id, sealed):
+                new.append((claim_id, sealed))
+            else:
+                unreadable.append(claim_id)
+        self.store.withdraw(withdrawn := self.page.find_erased(sorted(absent)))
+        self.store.add(new, from_page=True)
+        return Fetched(count, len(new), unreadable, len(withdrawn))
+
+    def _is_valid(self, claim_id: bytes, sealed: bytes) -> bool:
+        try:
+            return self.store.key.open(sealed).id == claim_id
+        except BadClaim:
+            return False
+
+    def add(self, claims: Iterable[Claim]) -> None:
+        """Store imported claims."""
+        key = self.store.key.public_key
+        sealed = ((claim.id, seal_claim(claim, key, secrets.token_bytes(_SEED_BYTES))) for claim in claims)
+        self.store.add(sealed, from_page=False)
+
+    def import_list(self, views: DeviceViews, data: bytes, now_ms: int, note: Note, *, dry_run: bool) -> Imported:
+        """Store the new claims of a CSV file or workbook, all or none. Raises `LocalError`."""
+        listed = read_claims(data, WristbandIndex(views.cards.cards()), self.commitments, now_ms, note=note)
+        known, statuses = self.store.ids(), Counter[ClaimStatus]()
+        new = [claim for claim in listed if claim.id not in known]
+        if not dry_run:
+            self.add(new)
+            groups, payouts = by_wristband(self.store.load()), views.cards.payouts
+            statuses.update(classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
+        paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
+        return Imported(len(new), len(listed) - len(new), statuses, list(paid))
+
+    def choose(self, views: DeviceViews, name: str) -> tuple[Claim, list[Claim]]:
+        """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones."""
+        chosen, group = self.find(name)
+        versions = [
+            StoredClaim(one.claim, decision=Decision.CHOSEN) for one in group if one.claim.original == chosen.original
+        ]
+        status = classify_claims(versions, views.cards.payouts.of(chosen.wristband))[chosen.id]
+        if status is not ClaimStatus.ACTIVE:
+            cause = "its transfer was returned" if status is ClaimStatus.RETURNED else "the guest has corrected it"
+            raise PayoutRefused(f"claim {short_id(chosen.id)} cannot be paid, because {cause}. Nothing was changed")
+        rejected = [one for one in group if one.claim.original != chosen.original]
+        self.store.decide([*((one.claim.id, Decision.REJECTED) for one in rejected), (chosen.id, Decision.CHOSEN)])
+        self._withdraw_from_page(views, rejected)
+        return chosen, [one.claim for one in rejected]
+
+    def reject(self, views: DeviceViews, name: str) -> Claim:
+        """Reject a claim, and the wristband's other claims for the same account."""
+        claim, group = self.find(name)
+        rejected = [one for one in group if destination(one.claim) == destination(claim)]
+        self.store.decide((one.claim.id, Decision.REJECTED) for one in rejected)
+        self._withdraw_from_page(views, rejected)
+        return claim
+
+    def find(self, name: str) -> tuple[Claim, list[StoredClaim]]:
+        """Return a claim, and all claims for its wristband."""
+        claims = self.store.load()
+        hint = "'tapmesh payouts claims' lists the claims. Nothing was changed"
+        claim = select_by_id({one.claim.id: one.claim for one in claims}, name, "claim", hint)
+        return claim, [one for one in claims if one.claim.wristband == claim.wristband]
+
+    def _withdraw_from_page(self, views: DeviceViews, rejected: Iterable[StoredClaim]) -> None:
+        """The page then offers its form again. Paid claims stay, because a restored office needs them to export."""
+        unpaid = [
+            one.claim.id
+            for one in rejected
+            if one.from_page
+            and not any(
+                payout.was_released and payout.body.claim == one.claim.id
+                for payout in views.cards.payouts.of(one.claim.wristband)
+            )
+        ]
+        if self.page and unpaid:
+            self.page.erase_claims(unpaid)
+            self.store.withdraw(unpaid)
+
+    def erase(self, views: DeviceViews, numbers: Collection[str] | None, paid_before_ms: int | None = None) -> int:
+        """Delete all claims of these wristbands, or of all if None, here and on the page. Return their number.
+
+        With `paid_before_ms`, only wristbands whose last payout was released before that time are affected.
+        """
+        fetched, groups, payouts = self.fetch(), by_wristband(self.store.load()), views.cards.payouts
+        known = {*groups, *views.cards.cards()}
+        cards = list(groups) if numbers is None else [find_wristband(number, known) for number in numbers]
+        if paid_before_ms is not None:
+            cards = [card for card in cards if _was_paid_before(views, card, paid_before_ms)]
+        for card in cards:
+            for payout in (one for one in payouts.of(card) if one.state is PayoutState.PENDING):
+                raise PayoutRefused(
+                    f"run {short_id(payout.body.run)} still needs the claim for wristband {wristband_number(card)}. "
+                    "Export or cancel the run first. Nothing was erased"
+                )
+        ids = {one.claim.id for card in cards for one in groups.get(card, ())}
+        ids.update(fetched.unreadable if numbers is None and paid_before_ms is None else ())
+        if self.page:
+            self.page.erase_claims(sorted(ids))  # First, or the next fetch would bring them back.
+        self.store.erase(ids)
+        return len(ids)
+
+
+def _was_paid_for_another(views: DeviceViews, claim: Claim) -> bool:
+    payouts = views.cards.payouts.of(claim.wristband)
+    paid = {payout.body.claim for payout in payouts if payout.state is PayoutState.RELEASED}
+    return bool(paid) and claim.id not in paid and views.cards.account(claim.wristband).balance_minor <= 0
+
+
+def _was_paid_before(views: DeviceViews, card: bytes, time_ms: int) -> bool:
+    payouts = [payout for payout in views.cards.payouts.of(card) if payout.state is not PayoutState.CANCELLED]
+    return bool(payouts) and payouts[-1].state is PayoutState.RELEASED and payouts[-1].changed_ms < time_ms
+
+
+@contextmanager
+def open_claims(venue: Path, page_address: str | None = None, *, use_page: bool = False) -> Iterator[Claims]:
+    """Open an event's claims. `page_address` overrides the guest page's address in the venue configuration."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    if use_page and page_address is None:
+        with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+            page_address = event_config(holdings.views).guest_page
+    page = GuestPageClient(authority, page_address) if use_page and page_address else None
+    with open_claim_store(venue, claim_key(authority)) as store:
+        yield Claims(store, Commitments(authority.key.private_bytes_raw()), page)

@@ -1,0 +1,36 @@
+"""Keyed hashes that stand for bank details in entries and ids. Without the root key, nobody can test a guess."""
+
+from __future__ import annotations
+
+import hmac
+from typing import Final
+
+from mesh.core.codec import Value, encode
+from mesh.office.payouts.bank_files import Debtor
+from mesh.office.payouts.claim import CLAIM_ID_BYTES, Claim
+from mesh.office.payouts.payee import Payee
+
+_KEY_DOMAIN: Final = b"tapmesh/payout-key/1"
+
+
+class Commitments:
+    """Derived from the root key, so that a restored office computes the same values."""
+
+    def __init__(self, root_seed: bytes) -> None:
+        self._key = hmac.digest(root_seed, _KEY_DOMAIN, "sha256")
+
+    def payee(self, run: bytes, claim: Claim) -> bytes:
+        return self._hash("payee", run, claim.id, claim.wristband, _details(claim.payee))
+
+    def debtor(self, run: bytes, debtor: Debtor) -> bytes:
+        return self._hash("debtor", run, debtor.name, debtor.iban, debtor.bic)
+
+    def imported_claim_id(self, wristband: bytes, payee: Payee | None, attempt: int) -> bytes:
+        return self._hash("claim", wristband, _details(payee), attempt)[:CLAIM_ID_BYTES]
+
+    def _hash(self, *fields: Value) -> bytes:
+        return hmac.digest(self._key, encode(list(fields)), "sha256")
+
+
+def _details(payee: Payee | None) -> Value:
+    return None if payee is None else [payee.name, payee.account, payee.bic, payee.address]

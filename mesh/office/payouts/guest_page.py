@@ -1,0 +1,126 @@
+"""The office's side of the guest page: its keys, and the client for the page's office routes (docs/spec/claims.md).
+
+The claim key and the bearer token are derived from the root key, so a restored office needs no further file.
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from itertools import islice
+from typing import Final
+from urllib.parse import urlsplit
+
+from mesh.core.access_code import parse_page_address
+from mesh.errors import LocalError
+from mesh.limits import CLAIMS_PER_REQUEST_MAX, SEALED_CLAIM_BYTES_MAX
+from mesh.office.payouts.claim import ClaimKey
+from mesh.shell.identity.authority import Authority
+
+TOKEN_DOMAIN: Final = b"tapmesh/guest-page-token/1"
+_TIMEOUT_S: Final = 60
+_RESPONSE_BYTES_MAX: Final = 2 * CLAIMS_PER_REQUEST_MAX * SEALED_CLAIM_BYTES_MAX
+
+
+class GuestPageError(LocalError):
+    """The guest page is unreachable, refused the office, or sent an invalid response."""
+
+
+def claim_key(authority: Authority) -> ClaimKey:
+    return ClaimKey(authority.key.private_bytes_raw())
+
+
+def office_token(authority: Authority) -> str:
+    """Return the bearer token for the office routes. The page stores only its hash."""
+    return hmac.digest(authority.key.private_bytes_raw(), TOKEN_DOMAIN, "sha256").hex()
+
+
+class GuestPageClient:
+    """A blocking client whose methods raise :class:`GuestPageError`. It follows no redirects."""
+
+    def __init__(self, authority: Authority, address: str) -> None:
+        """Raise `LocalError` unless `address` uses HTTPS or is on loopback."""
+        self._address = parse_page_address(address)
+        self._token = office_token(authority)
+
+    def fetch_claims(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the id and the sealed form of every claim on the page, oldest first."""
+        cursor: int | None = 0
+        while cursor is not None:
+            match self._request("GET", f"office/claims?after={cursor}"):
+                case {"claims": list(claims), "next": int() | None as following} if (
+                    following is None or following > cursor
+                ):
+                    yield from map(self._parse_claim, claims)
+                    cursor = following
+                case _:
+                    raise self._invalid_response()
+
+    def erase_claims(self, ids: Iterable[bytes]) -> int:
+        """Delete claims and their earlier versions from the page, ignoring unknown ids. Return the number deleted."""
+        remaining, erased = iter(ids), 0
+        while batch := [claim_id.hex() for claim_id in islice(remaining, CLAIMS_PER_REQUEST_MAX)]:
+            match self._request("POST", "office/erase", json.dumps({"ids": batch})):
+                case {"erased": int(count)}:
+                    erased += count
+                case _:
+                    raise self._invalid_response()
+        return erased
+
+    def find_erased(self, ids: Iterable[bytes]) -> list[bytes]:
+        """Return those of the ids that any copy of the office has erased from the page."""
+        remaining, erased = iter(ids), list[bytes]()
+        while batch := {claim_id.hex(): claim_id for claim_id in islice(remaining, CLAIMS_PER_REQUEST_MAX)}:
+            match self._request("POST", "office/find-erased", json.dumps({"ids": list(batch)})):
+                case {"ids": list(found)} if all(isinstance(one, str) and one in batch for one in found):
+                    erased += (batch[one] for one in found)
+                case _:
+                    raise self._invalid_response()
+        return erased
+
+    def _parse_claim(self, item: object) -> tuple[bytes, bytes]:
+        match item:
+            case {"id": str(claim_id), "sealed": str(sealed)}:
+                try:
+                    return bytes.fromhex(claim_id), base64.b64decode(sealed, validate=True)
+                except ValueError as error:
+                    raise self._invalid_response() from error
+            case _:
+                raise self._invalid_response()
+
+    def _request(self, method: str, route: str, body: str | None = None) -> object:
+        url = urlsplit(self._address)
+        connect = HTTPSConnection if url.scheme == "https" else HTTPConnection
+        headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
+        try:
+            with closing(connect(url.netloc, timeout=_TIMEOUT_S)) as connection:
+                connection.request(method, url.path + route, body, headers)
+                response = connection.getresponse()
+                status, data = response.status, response.read(_RESPONSE_BYTES_MAX)
+        except (OSError, HTTPException, OverflowError, UnicodeError) as error:
+            raise GuestPageError(
+                f"the guest page at {self._address} cannot be reached ({error}). Check the address, the network and "
+                "the page's certificate, then try again"
+            ) from error
+        if status == HTTPStatus.UNAUTHORIZED:
+            raise GuestPageError(
+                f"the guest page at {self._address} does not accept this office. Check that its settings file was "
+                "written for this event by 'tapmesh guest-page settings'"
+            )
+        if status != HTTPStatus.OK:
+            raise GuestPageError(
+                f"the guest page at {self._address} answered with HTTP status {status}. Check the address, and that "
+                "'tapmesh guest-page run' is running behind the proxy, then try again"
+            )
+        try:
+            return json.loads(data)
+        except (ValueError, RecursionError) as error:
+            raise self._invalid_response() from error
+
+    def _invalid_response(self) -> GuestPageError:
+        return GuestPageError(f"{self._address} did not answer like a tapmesh guest page: check the address")

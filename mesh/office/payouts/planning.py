@@ -1,0 +1,157 @@
+"""The preview of a payout run: which claims it pays, and which it holds back."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import partial
+from typing import Final, TypeAlias
+
+from mesh.core.currency import Currency
+from mesh.entries.bank_payout import PayoutMethod
+from mesh.entries.rules import RULES_BANK_PAYOUTS
+from mesh.office.payouts.bank_files import SEPA_CURRENCY
+from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.runs import PayoutRefused
+from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
+from mesh.office.payouts.sepa_text import has_sepa_spelling
+from mesh.views.config.document import VenueConfig
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.completeness import awaited_devices, measure_nights
+from mesh.views.night.holdings import Holdings, has_ledger
+from mesh.views.night.nights import find_nights
+from mesh.views.payable import HOLD_TEXTS, Hold, Payable, ReadEntry, assess_payable
+
+_NAMES_SHOWN_MAX: Final = 10
+
+
+class ClaimHold(StrEnum):
+    """A reason to hold back a claim, whatever the state of its account."""
+
+    COMPETING = "competing_claims"
+    UNKNOWN_WRISTBAND = "unknown_wristband"
+    REPLACED_WRISTBAND = "replaced_wristband"
+    NAME_NOT_LATIN = "name_not_latin"
+    WITHDRAWN = "claim_ended"
+    """Only for a signed payout."""
+
+
+Reason: TypeAlias = Hold | ClaimHold
+REASON_TEXTS: Final[dict[Reason, str]] = {
+    **{hold: HOLD_TEXTS[hold] for hold in Hold},
+    ClaimHold.COMPETING: "there are competing claims",
+    ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
+    ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
+    ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
+    ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Payment:
+    claim: Claim
+    payable: Payable
+    method: PayoutMethod
+
+
+@dataclass(frozen=True, slots=True)
+class HeldBack:
+    wristband: bytes
+    amount_minor: int
+    reasons: tuple[Reason, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    currency: Currency
+    payments: Sequence[Payment]
+    held: Sequence[HeldBack]
+    nothing_due: int
+    """The number of claimed wristbands that are empty or already paid out."""
+    obstacles: Sequence[str]
+    """Why the run cannot be signed yet, each with its remedy."""
+
+
+def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing_taps: bool = False) -> Plan:
+    """Decide what a run would pay now. There is at most one payment per wristband."""
+    views, read_entry = holdings.views, entry_reader(holdings)
+    currency, known = event_config(views).currency, set(views.cards.cards())
+    payments, held, nothing_due = list[Payment](), list[HeldBack](), 0
+    for wristband, group in by_wristband(claims).items():
+        payable = assess_payable(views, wristband, read_entry)
+        statuses = classify_claims(group, payable.payouts)
+        live = [one.claim for one in group if statuses[one.claim.id] in {ClaimStatus.ACTIVE, ClaimStatus.COMPETING}]
+        if not live:
+            continue
+        claim, method = live[0], payout_method(live[0], currency)
+        is_paid = any(payout.debit_minor for payout in payable.payouts)
+        # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
+        is_vouched_for = any(one.decision is Decision.CHOSEN for one in group if one.claim is claim)
+        applies: dict[Reason, bool] = {
+            **{hold: not (allow_missing_taps and hold is Hold.MISSING_TAPS) for hold in payable.holds},
+            ClaimHold.COMPETING: statuses[claim.id] is ClaimStatus.COMPETING,
+            ClaimHold.UNKNOWN_WRISTBAND: wristband not in known,
+            ClaimHold.REPLACED_WRISTBAND: payable.is_replaced and not (payable.amount_minor and is_vouched_for),
+            ClaimHold.NAME_NOT_LATIN: method is PayoutMethod.TRANSFER and not _has_latin_name(claim),
+        }
+        reasons = tuple(reason for reason, is_true in applies.items() if is_true)
+        if reasons and (payable.amount_minor or not is_paid):
+            held.append(HeldBack(wristband, payable.amount_minor, reasons))
+        elif payable.amount_minor:
+            payments.append(Payment(claim, payable, method))
+        else:
+            nothing_due += 1
+    return Plan(currency, payments, held, nothing_due, list(_find_obstacles(holdings)))
+
+
+def payout_method(claim: Claim, currency: Currency) -> PayoutMethod:
+    if claim.payee is None:
+        return PayoutMethod.DONATION
+    is_sepa = claim.payee.is_sepa and currency.code == SEPA_CURRENCY
+    return PayoutMethod.TRANSFER if is_sepa else PayoutMethod.OTHER_TRANSFER
+
+
+def _has_latin_name(claim: Claim) -> bool:
+    return claim.payee is not None and has_sepa_spelling(claim.payee.name)
+
+
+def event_config(views: DeviceViews) -> VenueConfig:
+    if (config := views.venue.document()) is None:
+        raise PayoutRefused(f"the office has no readable venue configuration: {views.venue.problem()}")
+    return config
+
+
+def entry_reader(holdings: Holdings) -> ReadEntry:
+    return partial(_read_entry, holdings)
+
+
+def _read_entry(holdings: Holdings, log_id: bytes, seq: int) -> list[bytes]:
+    batches = holdings.batches(log_id, seq, seq) if log_id in holdings.geneses else ()
+    return [entry for batch in batches for entry in batch.entries]
+
+
+def signing_obstacle(holdings: Holdings) -> str | None:
+    """Return the reason why this manager's entries about payouts would have no effect."""
+    if holdings.certificate.serial in holdings.views.trust.revocations:
+        return f"this office's manager, {holdings.certificate.name}, is revoked. Use another manager"
+    if holdings.views.money_rules() < RULES_BANK_PAYOUTS:
+        return (
+            f"bank payouts need accounting rules version {RULES_BANK_PAYOUTS}. Upgrade all devices, then run "
+            "'tapmesh venue edit --newest-rules'"
+        )
+    return None
+
+
+def _find_obstacles(holdings: Holdings) -> Iterator[str]:
+    views = holdings.views
+    if obstacle := signing_obstacle(holdings):
+        yield obstacle
+    if not has_ledger(views):
+        yield "the event has no settlement service, which bank payouts need. Enrol one, and a gateway"
+    if views.closes.last_night() is None:
+        yield "the event has not ended. After the last night, run 'tapmesh night end-event'"
+    if awaited := awaited_devices(measure_nights(holdings, find_nights(views))):
+        names, more = sorted(one.part.device.name for one in awaited), len(awaited) - _NAMES_SHOWN_MAX
+        listed = ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
+        yield f"a night is still waiting for {listed}. Close and sync each, or write it off; see 'tapmesh night'"

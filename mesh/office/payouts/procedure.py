@@ -1,0 +1,238 @@
+"""The steps of a payout run. Each can be interrupted at any point, and repeated from any copy of the office.
+
+Two offices must not both write a file for the same money. An office therefore writes a file only after the ledger has
+stored its release, and after it has then fetched every manager's entries that the ledger has. Of two releases, the
+office of the later one thus sees the earlier one, and refuses (docs/spec/payout-runs.md).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from typing import Final, Protocol, TypeAlias
+
+from mesh.core.currency import Currency
+from mesh.core.entry import Position, decode_entry
+from mesh.core.kinds import Kind
+from mesh.entries.bank_payout import PayoutRelease, PayoutReversal, ReversalReason
+from mesh.office.payouts.commitments import Commitments
+from mesh.office.payouts.planning import HeldBack, Plan, entry_reader, event_config, signing_obstacle
+from mesh.office.payouts.release import BankFiles, Exporter
+from mesh.office.payouts.runs import PayoutRefused, Run, select_by_id, select_run
+from mesh.views.night.holdings import Holdings
+from mesh.views.wristbands.payouts import PayoutState, SignedPayout
+
+Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
+"""By log id. Only a forked log has several."""
+Entries: TypeAlias = Sequence[tuple[Kind, bytes]]
+
+_STALLED_SYNCS_MAX: Final = 4
+
+
+class Office(Protocol):
+    """A manager's device, and its connections."""
+
+    def holdings(self) -> AbstractContextManager[Holdings]:
+        """Return the logs as they are now."""
+
+    def append(self, entries: Entries) -> None:
+        """Sign and store control entries in order. A crash may leave only the first of them."""
+
+    def sync(self) -> None:
+        """Exchange entries with the devices that can be reached."""
+
+    def ledger_heads(self) -> Heads:
+        """Ask the ledger for the heads of the managers' control logs, or raise `LocalError`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Export:
+    run: Run
+    currency: Currency
+    files: BankFiles | None
+    """None if every payout was left out."""
+    left_out: Sequence[HeldBack]
+    """The payouts that this export cancelled. Their claims can be paid in a later run."""
+    is_repeat: bool
+    """True if the run was already released, so that the bank may have the files."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Draft:
+    run_id: bytes
+    entries: Entries
+    left_out: Sequence[HeldBack]
+    is_release: bool
+
+
+def sign_run(office: Office, plan: Plan, commitments: Commitments, run_id: bytes) -> None:
+    """Sign one payout per payment. `run_id` must be 16 fresh random bytes. An interruption leaves a smaller run."""
+    if plan.obstacles:
+        raise PayoutRefused(f"nothing was signed, because {'. Also, '.join(plan.obstacles)}")
+    payouts = (
+        one.payable.draft(run_id, one.claim.id, one.method, commitments.payee(run_id, one.claim))
+        for one in plan.payments
+    )
+    office.append([(Kind.BANK_PAYOUT, payout.encode()) for payout in payouts])
+
+
+def export_run(office: Office, name: str | None, exporter: Exporter) -> Export:
+    """Release a run if necessary, and return its files. Raises `LocalError` unless they are safe to submit."""
+    draft = _draft_export(office, name, exporter)
+    if isinstance(draft, Export):
+        return draft
+    office.append(draft.entries)
+    office.sync()
+    with _caught_up(office) as holdings:
+        run = _select(holdings, draft.run_id.hex())
+        files = exporter.files(holdings.views, run) if draft.is_release else None
+        return Export(run, event_config(holdings.views).currency, files, draft.left_out, is_repeat=False)
+
+
+def _draft_export(office: Office, name: str | None, exporter: Exporter) -> _Draft | Export:
+    """Return what must be signed first, or the export if the run is already released."""
+    with _caught_up(office) as holdings:
+        views, run = holdings.views, _select(holdings, name)
+        if run.releases:
+            if missing := exporter.draft_missing_parts(views, run):
+                return _Draft(run.id, _releases(missing), (), is_release=True)
+            return Export(run, event_config(views).currency, exporter.files(views, run), (), is_repeat=True)
+        _require_pending(run)
+        payable, left_out = exporter.review(holdings, run)
+        releases = exporter.draft_release(views, run, payable) if payable else []
+    # Cancel first, so that an interrupted release leaves exactly its own payouts to be released.
+    entries = [*_reversals(left_out, ReversalReason.CANCELLED), *_releases(releases)]
+    return _Draft(run.id, entries, list(left_out.values()), is_release=bool(releases))
+
+
+def _require_pending(run: Run) -> None:
+    if run.in_state(PayoutState.PENDING):
+        return
+    if run.in_state(PayoutState.IN_DOUBT):
+        raise PayoutRefused(
+            f"run {run.name} was signed by a revoked manager. Run 'tapmesh payouts cancel {run.name}', then sign again"
+        )
+    raise PayoutRefused(f"run {run.name} was cancelled. Sign a new one with 'tapmesh payouts run --sign'")
+
+
+def cancel_run(office: Office, name: str, *, not_submitted: bool = False) -> list[SignedPayout]:
+    """Cancel a run's unreleased payouts, and return them. The claims stay in force.
+
+    With `not_submitted`, the organiser states that the bank will never execute the run's files, so released payouts
+    are cancelled too.
+    """
+    with office.holdings() as holdings:
+        run = _select(holdings, name)
+    unreversed = [payout for payout in run.payouts if not payout.is_reversed]
+    unreleased = [payout for payout in unreversed if not payout.was_released]
+    released = [payout for payout in unreversed if payout.was_released]
+    if released and not not_submitted and not unreleased:
+        raise PayoutRefused(
+            f"run {run.name} was exported, so the bank may have paid it. If the bank rejected the files or never got "
+            "them, destroy all copies and add --not-submitted. Nothing was changed"
+        )
+    if not_submitted and run.in_state(PayoutState.RETURNED):
+        raise PayoutRefused(
+            f"a transfer of run {run.name} was returned, so the bank has executed the run. Record each unpaid transfer "
+            "with 'tapmesh payouts returned'. Nothing was changed"
+        )
+    withdrawn = released if not_submitted else []
+    office.append([*_reversals(unreleased, ReversalReason.CANCELLED), *_reversals(withdrawn, ReversalReason.WITHDRAWN)])
+    return unreleased + withdrawn
+
+
+def confirm_run(office: Office, name: str) -> Run:
+    """Sign a revoked manager's release again, so that its payouts count as paid. Return the run as it was before.
+
+    The payouts that the release left out are cancelled again, because the cutoff may have excluded their cancellation.
+    """
+    with office.holdings() as holdings:
+        run = _select(holdings, name)
+    if not run.releases:
+        raise PayoutRefused(f"run {run.name} was never exported. Cancel it with 'tapmesh payouts cancel {run.name}'")
+    if run.needs_confirmation:
+        left_out = [payout for payout in run.in_state(PayoutState.IN_DOUBT) if not payout.was_released]
+        releases = dict.fromkeys(release.body for release in run.releases)
+        office.append([*_reversals(left_out, ReversalReason.CANCELLED), *_releases(releases)])
+    return run
+
+
+def record_returns(office: Office, payment_ids: Iterable[str]) -> list[SignedPayout]:
+    """Restore the balances of returned transfers, if all ids are valid. Return the payouts as they were before."""
+    with office.holdings() as holdings:
+        _require_signer(holdings)
+        known = {payout.id: payout for payout in holdings.views.cards.payouts.all()}
+    hint = "it is the end-to-end reference on your bank statement. Nothing was changed"
+    payouts = list(dict.fromkeys(select_by_id(known, text, "payment", hint) for text in payment_ids))
+    for payout in payouts:
+        if not payout.was_released or payout.state is PayoutState.CANCELLED:
+            raise PayoutRefused(
+                f"payment {payout.id.hex()} was cancelled or has not been exported, so the bank cannot have returned "
+                "it. Nothing was changed"
+            )
+    office.append(_reversals((payout for payout in payouts if not payout.is_reversed), ReversalReason.RETURNED))
+    return payouts
+
+
+def _select(holdings: Holdings, name: str | None) -> Run:
+    _require_signer(holdings)
+    return select_run(holdings.views, name)
+
+
+def _require_signer(holdings: Holdings) -> None:
+    if obstacle := signing_obstacle(holdings):
+        raise PayoutRefused(obstacle)
+
+
+def _releases(releases: Iterable[PayoutRelease]) -> Entries:
+    return [(Kind.PAYOUT_RELEASE, release.encode()) for release in releases]
+
+
+def _reversals(payouts: Iterable[SignedPayout], reason: ReversalReason) -> Entries:
+    return [(Kind.PAYOUT_REVERSAL, PayoutReversal(one.body.card, one.id, reason).encode()) for one in payouts]
+
+
+@contextmanager
+def _caught_up(office: Office) -> Iterator[Holdings]:
+    """Sync until the ledger has the office's decisions, and the office has all that the ledger had at that moment."""
+    stalled, fewest = 0, None
+    while True:
+        heads = office.ledger_heads()
+        with office.holdings() as holdings:
+            unsent, unfetched = _count_unsent(holdings, heads), _count_unfetched(holdings, heads)
+            if not unsent and not unfetched:
+                yield holdings
+                return
+        del holdings  # A sync loads the views again.
+        is_progress = fewest is None or unsent + unfetched < fewest
+        stalled, fewest = (0, unsent + unfetched) if is_progress else (stalled + 1, fewest)
+        if stalled == _STALLED_SYNCS_MAX:
+            cause = "this office lacks managers' entries that the ledger has" if unfetched else None
+            load = " or load a new ledger backup into it with 'tapmesh device load'" if unfetched else ""
+            raise PayoutRefused(
+                f"{cause or 'the ledger has not received all entries of this office'}, so a double payment cannot be "
+                f"ruled out. No file was written. Connect the office to a running gateway{load}, and repeat the command"
+            )
+        office.sync()
+
+
+def _count_unsent(holdings: Holdings, heads: Heads) -> int:
+    """Entries beyond a cutoff are not awaited, because the ledger may refuse a stolen device's."""
+    views, count = holdings.views, 0
+    for log_id in filter(views.closes.has_postings, holdings.geneses):
+        serial, seq = holdings.geneses[log_id].certificate.serial, holdings.held_seq(log_id)
+        if serial in views.trust.revocations:
+            seq = min(seq, max((cut.seq for cut in views.trust.revocations.cuts(serial, log_id) if cut), default=0))
+        count += max(0, seq - max((head.seq for head in heads.get(log_id, ())), default=0))
+    return count
+
+
+def _count_unfetched(holdings: Holdings, heads: Heads) -> int:
+    read_entry, count = entry_reader(holdings), 0
+    for log_id, head in ((log_id, head) for log_id, of_log in heads.items() for head in of_log if head.seq):
+        if (missing := head.seq - holdings.held_seq(log_id)) > 0:
+            count += missing
+        elif all(decode_entry(entry).id != head.id for entry in read_entry(log_id, head.seq)):
+            count += 1
+    return count

@@ -1,0 +1,246 @@
+"""The release of a payout run, and the bank files that it stands for (docs/spec/payout-runs.md)."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import date
+from typing import Final
+
+from mesh.core.codec import decode_array, encode
+from mesh.entries.bank_payout import TERMS_BYTES_MAX, PayoutMethod, PayoutRef, PayoutRelease, split_release
+from mesh.errors import PeerError
+from mesh.office.payouts.bank_files import Debtor, Transfer, encode_pain001, encode_transfers_csv
+from mesh.office.payouts.claim import without_corrected
+from mesh.office.payouts.commitments import Commitments
+from mesh.office.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config
+from mesh.office.payouts.runs import PayoutRefused, Run, short_id
+from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.holdings import Holdings
+from mesh.views.payable import release_holds, released_rivals
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.payouts import PayoutState, SignedPayout
+
+_TERMS_VERSION: Final = 1
+_NO_FILE: Final = "No file was written"
+
+
+@dataclass(frozen=True, slots=True)
+class ExportOptions:
+    """What the organiser adds to a run. A released run keeps the date and the CSV format of its first export."""
+
+    today: date
+    debtor: Debtor | None = None
+    """Required if the run has SEPA transfers."""
+    execution_date: date | None = None
+    decimal_comma: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """The `terms` of a release."""
+
+    execution_date: date
+    decimal_comma: bool
+    event_name: str
+    debtor: bytes
+    """A commitment, or empty if the run has no SEPA transfers."""
+
+    def encode(self) -> bytes:
+        day = self.execution_date.isoformat()
+        return encode([_TERMS_VERSION, day, self.decimal_comma, self.event_name, self.debtor])
+
+    @classmethod
+    def decode(cls, data: bytes) -> Terms:
+        with suppress(PeerError, ValueError):
+            match decode_array(data, bytes_max=TERMS_BYTES_MAX):
+                case [1, str(day), bool(decimal_comma), str(event_name), bytes(debtor)]:
+                    return cls(date.fromisoformat(day), decimal_comma, event_name, debtor)
+                case _:
+                    pass
+        raise PayoutRefused(f"the run was released by a newer version: upgrade tapmesh. {_NO_FILE}")
+
+
+@dataclass(frozen=True, slots=True)
+class BankFiles:
+    """Each file is empty if the run has no such transfers."""
+
+    payouts: Sequence[SignedPayout]
+    """Including donations, which are in neither file."""
+    execution_date: date
+    xml: bytes
+    csv: bytes
+
+    @property
+    def digest(self) -> bytes:
+        return hashlib.sha256(self.xml + self.csv).digest()
+
+
+class Exporter:
+    """Turns runs into files. The amounts come from the signed payouts, and the payees from the claims."""
+
+    def __init__(self, claims: Sequence[StoredClaim], commitments: Commitments, options: ExportOptions) -> None:
+        self._claims = {stored.claim.id: stored for stored in claims}
+        self._by_wristband = by_wristband(claims)
+        self._commitments, self._options = commitments, options
+
+    def review(self, holdings: Holdings, run: Run) -> tuple[list[SignedPayout], dict[SignedPayout, HeldBack]]:
+        """Split the pending payouts into those to release and those to cancel, given what has arrived since."""
+        views, read_entry = holdings.views, entry_reader(holdings)
+        payable, left_out = [], {}
+        for payout in run.in_state(PayoutState.PENDING):
+            reasons: tuple[Reason, ...] = release_holds(views, payout, read_entry)
+            reasons += (ClaimHold.WITHDRAWN,) if self._has_claim_ended(views, payout) else ()
+            reasons += (ClaimHold.COMPETING,) if self._has_competing_claims(views, payout.body.card) else ()
+            if reasons:
+                left_out[payout] = HeldBack(payout.body.card, payout.body.amount_minor, reasons)
+            else:
+                payable.append(payout)
+        return payable, left_out
+
+    def _has_competing_claims(self, views: DeviceViews, card: bytes) -> bool:
+        claims = self._by_wristband.get(card, ())
+        if len(claims) < 2:
+            return False
+        return ClaimStatus.COMPETING in classify_claims(claims, views.cards.payouts.of(card)).values()
+
+    def _has_claim_ended(self, views: DeviceViews, payout: SignedPayout) -> bool:
+        claim_id, card = payout.body.claim, payout.body.card
+        if any(
+            one.body.claim == claim_id and one.state is PayoutState.RETURNED for one in views.cards.payouts.of(card)
+        ):
+            return True
+        claims = [stored.claim for stored in self._by_wristband.get(card, ())]
+        if (stored := self._claims.get(claim_id)) is None:
+            return any(claim.corrects == claim_id for claim in claims)
+        return stored.decision is Decision.REJECTED or stored.claim not in without_corrected(claims)
+
+    def draft_release(self, views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> list[PayoutRelease]:
+        """Return the bodies that release these payouts. Two offices with the same options draft the same bodies."""
+        options = self._options
+        day = options.execution_date or options.today
+        if day < options.today:
+            raise PayoutRefused(f"the execution date {day} is in the past. Nothing was released")
+        terms = Terms(day, options.decimal_comma, event_config(views).name, self._commit_to_debtor(run, payouts))
+        return self._draft(views, run, terms, payouts)
+
+    def draft_missing_parts(self, views: DeviceViews, run: Run) -> list[PayoutRelease]:
+        """Return the bodies that complete an interrupted release, if the run still has exactly its payouts."""
+        signed, first = {release.body for release in run.releases}, run.releases[0].body
+        payouts = run.in_state(PayoutState.PENDING, PayoutState.RELEASED)
+        if sum(len(body.payouts) for body in signed) >= first.count or len(payouts) != first.count:
+            return []
+        bodies = self._draft(views, run, self._released_terms(run, payouts), payouts)
+        return [body for body in bodies if body not in signed] if signed <= set(bodies) else []
+
+    def _draft(
+        self, views: DeviceViews, run: Run, terms: Terms, payouts: Sequence[SignedPayout]
+    ) -> list[PayoutRelease]:
+        digest = self._render(views, run.id, run.signed_ms, terms, payouts).digest
+        listed = [PayoutRef(payout.body.card, payout.id) for payout in payouts]
+        return list(split_release(run.id, run.signed_ms, terms.encode(), digest, listed))
+
+    def files(self, views: DeviceViews, run: Run) -> BankFiles:
+        """Return exactly the files that were released, or raise :class:`PayoutRefused`."""
+        release, payouts = _released_payouts(run)
+        _require_no_rivals(views, run, payouts)
+        files = self._render(views, run.id, release.created_ms, self._released_terms(run, payouts), payouts)
+        if files.digest != release.digest:
+            raise PayoutRefused(
+                f"the files of run {run.name} would differ from those that were released. Use the first export, or "
+                f"the version of tapmesh that made it. {_NO_FILE}"
+            )
+        return files
+
+    def _released_terms(self, run: Run, payouts: Sequence[SignedPayout]) -> Terms:
+        terms = Terms.decode(run.releases[0].body.terms)
+        if self._options.execution_date not in {None, terms.execution_date}:
+            raise PayoutRefused(
+                f"run {run.name} was released for {terms.execution_date}, and its files cannot change. Leave out "
+                f"--date. {_NO_FILE}"
+            )
+        if self._commit_to_debtor(run, payouts) != terms.debtor:
+            raise PayoutRefused(
+                f"run {run.name} was released with another --name, --iban or --bic, and its files cannot change. "
+                f"Give the same values again. {_NO_FILE}"
+            )
+        return terms
+
+    def _commit_to_debtor(self, run: Run, payouts: Sequence[SignedPayout]) -> bytes:
+        if all(payout.body.method is not PayoutMethod.TRANSFER for payout in payouts):
+            return b""
+        if self._options.debtor is None:
+            raise PayoutRefused(f"SEPA transfers need the account to pay from: give --name and --iban. {_NO_FILE}")
+        return self._commitments.debtor(run.id, self._options.debtor)
+
+    def _render(
+        self, views: DeviceViews, run_id: bytes, created_ms: int, terms: Terms, payouts: Sequence[SignedPayout]
+    ) -> BankFiles:
+        transfers, debtor, xml, csv = self._transfers(terms, payouts), self._options.debtor, b"", b""
+        if debtor is not None and (sepa := transfers[PayoutMethod.TRANSFER]):
+            xml = encode_pain001(run_id.hex(), created_ms, terms.execution_date, debtor, sepa)
+        if others := transfers[PayoutMethod.OTHER_TRANSFER]:
+            csv = encode_transfers_csv(others, event_config(views).currency, decimal_comma=terms.decimal_comma)
+        return BankFiles(payouts, terms.execution_date, xml, csv)
+
+    def _transfers(self, terms: Terms, payouts: Sequence[SignedPayout]) -> Mapping[PayoutMethod, list[Transfer]]:
+        transfers, missing = defaultdict[PayoutMethod, list[Transfer]](list), list[SignedPayout]()
+        for payout in (payout for payout in payouts if payout.body.method is not PayoutMethod.DONATION):
+            body, stored = payout.body, self._claims.get(payout.body.claim)
+            if stored and stored.claim.payee and self._commitments.payee(body.run, stored.claim) == body.payee:
+                reference = f"Wristband {wristband_number(body.card)}, {terms.event_name}"
+                transfers[body.method].append(Transfer(payout.id, stored.claim.payee, body.amount_minor, reference))
+            else:
+                missing.append(payout)
+        if missing:
+            first = missing[0]
+            otherwise = "use the first export" if first.was_released else "cancel the run and sign a new one"
+            raise PayoutRefused(
+                f"this office lacks the bank details for {len(missing):,} of the run's transfers, such as that for "
+                f"wristband {wristband_number(first.body.card)}. Run 'tapmesh payouts fetch', and import the same "
+                f"spreadsheets again. If the claims were erased, {otherwise}. {_NO_FILE}"
+            )
+        return transfers
+
+
+def _released_payouts(run: Run) -> tuple[PayoutRelease, list[SignedPayout]]:
+    """Return the run's only release, and its payouts in file order."""
+    release = run.releases[0].body
+    listed = {reference.id for one in run.releases for reference in one.body.payouts}
+    payouts = [payout for payout in run.payouts if payout.id in listed]
+    if any(payout.state is PayoutState.CANCELLED for payout in payouts):
+        raise PayoutRefused(f"run {run.name} was cancelled, so its files must not be submitted. {_NO_FILE}")
+    if len({(one.body.digest, one.body.count) for one in run.releases}) > 1:
+        raise PayoutRefused(
+            f"two offices have released run {run.name} with different contents. If one of them wrote the files, use "
+            f"those. Otherwise run '{_cancel_command(run.id)}'. {_NO_FILE}"
+        )
+    if not len(payouts) == len(listed) == release.count:
+        raise PayoutRefused(
+            f"only part of the release of run {run.name} has arrived. Sync the office that released it. If that is "
+            f"lost, and your bank has no such file, run '{_cancel_command(run.id)}'. {_NO_FILE}"
+        )
+    if run.needs_confirmation:
+        raise PayoutRefused(
+            f"run {run.name} was released by a revoked manager. If it is genuine, run 'tapmesh payouts confirm "
+            f"{run.name}'. If your bank has no such file, run '{_cancel_command(run.id)}'. {_NO_FILE}"
+        )
+    return release, payouts
+
+
+def _require_no_rivals(views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> None:
+    for payout in payouts:
+        for rival in released_rivals(views, payout):
+            raise PayoutRefused(
+                f"runs {run.name} and {short_id(rival.body.run)} both pay wristband "
+                f"{wristband_number(payout.body.card)}. Keep the run whose files have been written, if any, and cancel "
+                f"the other, for example with '{_cancel_command(run.id)}'. {_NO_FILE}"
+            )
+
+
+def _cancel_command(run_id: bytes) -> str:
+    return f"tapmesh payouts cancel {short_id(run_id)} --not-submitted"

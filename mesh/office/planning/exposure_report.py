@@ -1,0 +1,243 @@
+"""Text and JSON reports for `tapmesh exposure`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from rich.box import SIMPLE_HEAD
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from mesh.core.currency import Currency
+from mesh.office.planning.exposure import LIMITS, CloneExposure, ExposureFactor, HalvingResult
+from mesh.office.planning.exposure_plot import terminal_plot
+from mesh.office.planning.plan import format_length
+from mesh.office.planning.stolen import CashSource, StolenDeviceExposure
+
+FORMAT: Final = "tapmesh-exposure/1"
+BOUND: Final = (
+    "These are upper bounds, with a thief at every reader at once. They assume that all readers, tills and the "
+    "settlement service run current software, and count tills as readers. For likely figures, run 'tapmesh plan'."
+)
+_NOT_TERMS: Final = (ExposureFactor.VELOCITY, ExposureFactor.NOTICED)
+"""Factors that do not change the bound. Only the JSON report lists them."""
+
+
+def show(
+    exposure: CloneExposure,
+    stolen: StolenDeviceExposure,
+    currency: Currency,
+    console: Console,
+    notes: Sequence[str] = (),
+) -> None:
+    """Print the tables, the plot, the explanation and further paragraphs at the console's width."""
+    console.print(_scenario_table(exposure, currency))
+    console.print(_factor_table(exposure, currency))
+    console.print(_theft_table(stolen, currency))
+    console.print(_cash_table(stolen, currency))
+    if console.options.ascii_only:
+        console.print("This terminal cannot show the plot (ASCII only). Use --plot FILE.svg to save it.")
+    else:
+        drawn = terminal_plot(exposure, currency, console.width, colours=console.color_system is not None)
+        console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
+    for sentence in [*explain(exposure, currency), *explain_theft(exposure, stolen, currency), *notes, BOUND]:
+        console.print()
+        console.print(sentence, highlight=False, markup=False)
+
+
+def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
+    """Return paragraphs that explain the clone exposure and the limit that determines it."""
+    threat, worst = exposure.threat, exposure.worst
+    spent, total = currency.format(threat.spent_minor), currency.format(worst.exposure_minor)
+    at_till = ""
+    if threat.tills and threat.till_spent_minor > threat.spent_minor:
+        at_till = f", or {currency.format(threat.till_spent_minor)} at a till"
+    paragraphs = [
+        (
+            f"If no reader can reach another, {threat.wristbands} cloned wristbands can cost up to {total}: all clones "
+            f"of one wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, and the "
+            "genuine balance covers one reader. Each replacement of a wristband counts as a further wristband."
+        ),
+        (
+            f"Reimbursing their owners can add up to {currency.format(threat.reimbursements_minor)}: "
+            f"{currency.format(threat.reimbursement_cap_minor)} per wristband ('tapmesh venue limits --copy-cap')."
+        ),
+    ]
+    if exposure.dominant is not None:
+        paragraphs.append(
+            f"The most effective limit is {exposure.dominant.factor.value}: halving it reduces the loss to "
+            f"{currency.format(exposure.dominant.exposure_minor)}."
+        )
+    elif worst.exposure_minor:
+        lower = replace(threat, limits=replace(threat.limits, ceiling_minor=threat.spent_minor // 2))
+        paragraphs.append(
+            "Only the assumed balance limits this loss, and nothing enforces that balance. Set an offline "
+            f"ceiling below {spent}: {currency.format(lower.limits.ceiling_minor)} limits the loss to "
+            f"{currency.format(lower.exposure_minor(worst.parts))}, whatever the balances."
+        )
+    best = exposure.halvings[0]
+    if best.factor not in LIMITS and best.exposure_minor < worst.exposure_minor:
+        paragraphs.append(f"Halving {best.factor.value} reduces the loss to {currency.format(best.exposure_minor)}.")
+    if (paced_minor := threat.paced().exposure_minor(worst.parts)) < worst.exposure_minor:
+        paragraphs.append(
+            f"If thieves tap only once per {format_length(threat.pace_s)} at each reader and are detected within "
+            f"{format_length(threat.noticed_s)}, they take at most {currency.format(paced_minor)}. No reader enforces "
+            "that."
+        )
+    return paragraphs
+
+
+def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> list[str]:
+    """Return paragraphs that explain the exposure to a stolen device."""
+    total, tap = currency.format(stolen.total_minor), currency.format(stolen.tap_minor)
+    sales, cash = currency.format(stolen.exposure_minor), currency.format(max(map(stolen.cash_minor, CashSource)))
+    compared = "more" if stolen.total_minor > exposure.worst.exposure_minor else "no more"
+    thieves = " or ".join(f"{chip.written_by} ({chip.value})" for chip in stolen.chips)
+    half = stolen.dominant
+    return [
+        (
+            f"One stolen device can cost up to {total} until its revocation reaches every reader "
+            f"({format_length(stolen.revoked_s)}): {sales} in sales and {cash} in cash. That is {compared} than clones "
+            "can cost."
+        ),
+        (
+            f"With the key of {thieves}, a thief can write any balance to any number of wristbands. Only the speed of "
+            f"the bars limits the lost sales: {stolen.taps} taps of at most {tap}. The most effective limit here is "
+            f"{half.factor.value}: halving it reduces them to {currency.format(half.exposure_minor)}."
+        ),
+        (
+            "Top-ups from a stolen till can be paid out at any time, at most "
+            f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. A till pays out other forged "
+            f"balances only while it is offline, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
+            f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that tops "
+            f"up more than {currency.format(stolen.caps.till_top_ups_minor)} in a period is flagged."
+        ),
+        (
+            "These caps do not cover deposits. A forged balance can pay for cups, which can be returned for cash at "
+            "any register, so part of the loss in sales can also leave a drawer as cash."
+        ),
+    ]
+
+
+def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> dict[str, Any]:
+    """Return the JSON report, with amounts in minor currency units."""
+    threat, limits = exposure.threat, exposure.threat.limits
+    return {
+        "format": FORMAT,
+        "currency": currency.code,
+        "assumed": {
+            "balance_minor": threat.balance_minor,
+            "per_tap_cap_minor": threat.per_tap_cap_minor,
+            "offline_ceiling_minor": limits.ceiling_minor,
+            "offline_taps_max": limits.taps_max,
+            "velocity_taps_max": limits.velocity_taps_max,
+            "velocity_window_s": limits.velocity_window_s,
+            "wristbands": threat.wristbands,
+            "noticed_s": threat.noticed_s,
+            "pace_s": threat.pace_s,
+            "revoked_s": stolen.revoked_s,
+            "sales_per_reader_minute": stolen.sales_per_reader_minute,
+        },
+        "taps": threat.taps,
+        "spent_minor": threat.spent_minor,
+        "till_spent_minor": threat.till_spent_minor,
+        "situations": [
+            {"what": scenario.name, "parts": scenario.parts, "exposure_minor": scenario.exposure_minor}
+            for scenario in exposure.situations
+        ],
+        "exposure_minor": exposure.worst.exposure_minor,
+        "reimbursement_cap_minor": threat.reimbursement_cap_minor,
+        "reimbursements_minor": threat.reimbursements_minor,
+        "paced_exposure_minor": threat.paced().exposure_minor(exposure.worst.parts),
+        "dominant": None if exposure.dominant is None else exposure.dominant.factor.name.lower(),
+        "halved": {halving.factor.name.lower(): halving.exposure_minor for halving in exposure.halvings},
+        "stolen": {
+            "tap_minor": stolen.tap_minor,
+            "taps": stolen.taps,
+            "exposure_minor": stolen.exposure_minor,
+            "dominant": stolen.dominant.factor.name.lower(),
+            "halved_minor": stolen.dominant.exposure_minor,
+            "chips": {chip.value: chip.written_by for chip in stolen.chips},
+            "tills": stolen.tills,
+            "cash": {
+                source.name.lower(): {
+                    "payout_minor": stolen.payout_minor(source),
+                    "exposure_minor": stolen.cash_minor(source),
+                }
+                for source in CashSource
+            },
+            "till_top_ups_cap_minor": stolen.caps.till_top_ups_minor,
+            "till_payouts_cap_minor": stolen.caps.till_payouts_minor,
+            "total_minor": stolen.total_minor,
+        },
+        "worst": "stolen" if stolen.total_minor > exposure.worst.exposure_minor else "copies",
+        "worst_minor": max(stolen.total_minor, exposure.worst.exposure_minor),
+    }
+
+
+def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
+    table = _table(f"Maximum loss from clones, in {currency.code}", "Isolated groups", "Per wristband", "Total")
+    for scenario in exposure.situations:
+        each = scenario.exposure_minor // exposure.threat.wristbands
+        table.add_row(
+            scenario.name, str(scenario.parts), _amount(currency, each), _amount(currency, scenario.exposure_minor)
+        )
+    amounts = exposure.threat.reimbursement_cap_minor, exposure.threat.reimbursements_minor
+    table.add_row("plus reimbursements", "", *(_amount(currency, amount) for amount in amounts))
+    return table
+
+
+def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
+    table = _table("Effect of halving one factor, with every reader alone", "Current value", "Loss if halved")
+    for halving in exposure.halvings:
+        if halving.factor not in _NOT_TERMS:
+            now = _current_value(halving, exposure, currency)
+            table.add_row(halving.factor.value, now, _amount(currency, halving.exposure_minor))
+    return table
+
+
+def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
+    table = _table("Maximum purchases with one stolen device", "Taps", "Per tap", "Total")
+    for chip in stolen.chips:
+        amounts = _amount(currency, stolen.tap_minor), _amount(currency, stolen.exposure_minor)
+        table.add_row(f"{chip.value} wristbands: {chip.written_by}", str(stolen.taps), *amounts)
+    return table
+
+
+def _cash_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
+    table = _table("Maximum cash payouts of forged balances", "Tills", "Per payout", "Total")
+    for source in CashSource:
+        amounts = _amount(currency, stolen.payout_minor(source)), _amount(currency, stolen.cash_minor(source))
+        table.add_row(source.value, str(stolen.tills), *amounts)
+    return table
+
+
+def _current_value(halving: HalvingResult, exposure: CloneExposure, currency: Currency) -> str:
+    threat, limits = exposure.threat, exposure.threat.limits
+    match halving.factor:
+        case ExposureFactor.BALANCE:
+            assert threat.balance_minor is not None, "BALANCE is a factor only if a balance was assumed"
+            return _amount(currency, threat.balance_minor)
+        case ExposureFactor.CEILING:
+            return _amount(currency, limits.ceiling_minor)
+        case ExposureFactor.CAP:
+            return _amount(currency, threat.per_tap_cap_minor)
+        case ExposureFactor.TAPS:
+            return str(limits.taps_max)
+        case _:
+            return str(threat.wristbands)
+
+
+def _table(title: str, *columns: str) -> Table:
+    table = Table(title=title, title_justify="left", box=SIMPLE_HEAD, pad_edge=False)
+    table.add_column("")
+    for name in columns:
+        table.add_column(name, justify="right", no_wrap=True)
+    return table
+
+
+def _amount(currency: Currency, amount_minor: int) -> str:
+    return currency.format(amount_minor).removeprefix(f"{currency.code} ")

@@ -1,0 +1,365 @@
+"""Revocation and retirement of devices.
+
+Revoking signs and publishes a numbered statement with a cutoff (the last trusted entry of each of the device's logs),
+then rotates the bundle key. Rules:
+
+* A statement is durable in the registry, under a unique number, before it is published. An interrupted command thus
+  cannot make the authority equivocate, and the next command publishes what it left.
+* The registry is first updated from the manager device (mesh.office.registry_recovery). A registry that was ever
+  restored may still lack statements, so it skips a random range of numbers to avoid reusing one.
+* The cutoff is planned (mesh.office.cutoff.plan) and its effect is shown before anything is signed.
+* A revoked device's join code is voided, and then its name is released.
+* A name refers to the active device. If several devices have had it, an explicit cutoff requires a fingerprint.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Kind, Lane
+from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation, sign_revocation
+from mesh.entries.transaction import Transaction
+from mesh.errors import LocalError
+from mesh.limits import REVOCATION_NUMBER_MAX
+from mesh.office.cutoff.effect import CutoffEffect, preview_cutoff
+from mesh.office.cutoff.history import DeviceHistory
+from mesh.office.cutoff.plan import (
+    BadCutoffPosition,
+    Cutoff,
+    CutoffPlan,
+    CutoffPosition,
+    CutoffPreset,
+    CutoffRequest,
+    plan_cutoff,
+)
+from mesh.office.device_history import read_history
+from mesh.office.join_codes import open_office
+from mesh.office.key_rollout import KeyStatus, key_status
+from mesh.office.manager import open_manager
+from mesh.office.payouts.runs import released_payouts_beyond, short_id
+from mesh.office.registry_recovery import RegistryRecovery, recover_registry
+from mesh.office.sign_off import record_retirements
+from mesh.office.venue import NotIssued
+from mesh.shell.devices.device import Device
+from mesh.shell.devices.key_distribution import KeyRotation, rotate
+from mesh.shell.identity.authority import (
+    AUTHORITY_DIRECTORY,
+    MANAGER_DIRECTORY,
+    ROOT_KEY_FILE,
+    Authority,
+    find_device,
+    open_authority,
+)
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.restore_detection import was_copied
+from mesh.shell.system.lock import StoreInUse
+from mesh.views.config.document import VenueConfig
+
+__all__ = [
+    "AmbiguousDeviceName",
+    "BadCutoffPosition",
+    "CannotRemoveOwnManager",
+    "CutoffExcludesPayouts",
+    "CutoffPosition",
+    "CutoffPreset",
+    "DeviceRecord",
+    "RevocationNumbersExhausted",
+    "RevocationPreview",
+    "RevocationResult",
+    "preview_revocation",
+    "read_device_record",
+    "require_payouts_covered",
+    "resolve_device",
+    "resolve_devices",
+    "retire",
+    "revoke",
+    "rotate_bundle_key",
+    "sign_retirements",
+]
+
+_GAP_MAX: Final = 1 << 16
+"""The most statement numbers that a restored authority skips."""
+
+
+class CannotRemoveOwnManager(LocalError):
+    """The office cannot revoke or retire its own manager; nothing was signed."""
+
+
+class AmbiguousDeviceName(LocalError):
+    """Several devices match the name; nothing was signed."""
+
+
+class CutoffExcludesPayouts(LocalError):
+    """The cutoff would invalidate bank payouts that the bank may have paid; nothing was signed."""
+
+
+class RevocationNumbersExhausted(LocalError):
+    """No further statement can be made about a device; nothing was signed."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceRecord:
+    """What the office knows of a device."""
+
+    device: DeviceCertificate
+    history: DeviceHistory
+    config: VenueConfig | None
+
+
+@dataclass(frozen=True, slots=True)
+class RevocationPreview:
+    """A cutoff that has not been signed yet, and its effect on the entries that the manager stores."""
+
+    record: DeviceRecord
+    plan: CutoffPlan
+    effect: CutoffEffect
+    is_new: bool
+    """False if the statement in force already has this cutoff."""
+    doubted_runs: tuple[bytes, ...] = ()
+    """The payout runs with released payouts that the cutoff would put in doubt."""
+    keys: KeyStatus | None = None
+    """From :func:`preview_revocation`: the state of the wristband keys afterwards, if the device was sent any."""
+
+
+@dataclass(frozen=True, slots=True)
+class RevocationResult:
+    """The effect of a revocation, according to the entries that the manager stores."""
+
+    device: DeviceCertificate
+    statement: RevocationStatement
+    is_new: bool
+    """False if an existing statement already had this effect."""
+    invalidated: tuple[Transaction, ...]
+    reinstated: tuple[Transaction, ...]
+    left_out: int
+    """The number of logs that did not fit into the cutoff, and are therefore entirely untrusted."""
+    rotated: KeyRotation | None
+    recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
+    keys: KeyStatus | None = None
+    """The state of the wristband keys, if the device was sent any."""
+
+
+async def revoke(
+    venue: Path,
+    name: str,
+    request: CutoffRequest,
+    *,
+    review: Callable[[RevocationPreview], None] = lambda preview: None,
+    exclude_payouts: bool = False,
+) -> RevocationResult:
+    """Revoke a device or move its cutoff. Without a `request`, an already revoked device is left unchanged.
+
+    `review` is called before signing, and may raise an error to prevent it. The cutoff must cover all released bank
+    payouts, unless `exclude_payouts` is set.
+    """
+
+    def review_payouts(preview: RevocationPreview) -> None:
+        if not exclude_payouts:
+            require_payouts_covered(preview)
+        review(preview)
+
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    async with open_manager(venue) as device:
+        recovery = recover_registry(venue, device)
+        try:
+            certificate = resolve_device(authority, venue, name, request)
+            _require_not_own_manager(device.certificate, certificate)
+        except LocalError as error:
+            refused = error  # Raised below, so that the device's nursery does not wrap it in a group.
+        else:
+            result = await _revoke(authority, device, certificate, request, review_payouts)
+            for duplicate in _duplicate_certificates(authority, certificate):
+                await _revoke(authority, device, duplicate, None, review_payouts)
+            keys = key_status(device, authority)
+            return replace(result, recovery=recovery, keys=keys if certificate in keys.revoked else None)
+    raise refused
+
+
+async def preview_revocation(venue: Path, name: str, request: CutoffRequest) -> RevocationPreview:
+    """Return what :func:`revoke` would sign, without signing anything."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    async with open_manager(venue) as device:
+        recover_registry(venue, device)
+        certificate = resolve_device(authority, venue, name, request)
+        _require_not_own_manager(device.certificate, certificate)
+        preview = await _preview(device, certificate, request, _known_revocations(authority, device))
+        keys = key_status(device, authority, also_revoked=[certificate.serial])
+        return replace(preview, keys=keys if certificate in keys.revoked else None)
+
+
+async def read_device_record(venue: Path, name: str) -> DeviceRecord:
+    """Return the logs that the office stores of a device, from which to choose a cutoff."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    async with open_manager(venue) as device:
+        recover_registry(venue, device)
+        return await _read_record(device, resolve_device(authority, venue, name, CutoffPreset.HELD))
+
+
+async def _read_record(device: Device, certificate: DeviceCertificate) -> DeviceRecord:
+    return DeviceRecord(certificate, await read_history(device, certificate.serial), device.venue.document())
+
+
+async def _preview(
+    device: Device, certificate: DeviceCertificate, request: CutoffRequest, revocations: Revocations
+) -> RevocationPreview:
+    record = await _read_record(device, certificate)
+    current = revocations.holding(certificate.serial)
+    if current and request is None:
+        return RevocationPreview(record, CutoffPlan(current[0].cut), CutoffEffect(), is_new=False)
+    earlier = current[0].cut if len(current) == 1 else None  # Conflicting statements are no basis for the next.
+    plan = plan_cutoff(record.history, request, earlier)
+    if plan.cutoff == earlier:
+        return RevocationPreview(record, plan, CutoffEffect(), is_new=False)
+    with device.views.changing:
+        effect = preview_cutoff(device.views, record.history, certificate.serial, plan.cutoff)
+        doubted = released_payouts_beyond(device.views, certificate.serial, plan.cutoff)
+    return RevocationPreview(record, plan, effect, True, tuple(sorted({payout.body.run for payout in doubted})))
+
+
+def require_payouts_covered(preview: RevocationPreview) -> None:
+    """Raise :class:`CutoffExcludesPayouts` if the cutoff would put released bank payouts in doubt."""
+    if preview.doubted_runs:
+        raise CutoffExcludesPayouts(
+            f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), which "
+            "the bank may have paid; nothing was signed. Choose a later cutoff, such as --cut held. If a thief signed "
+            "them, add --exclude-payouts"
+        )
+
+
+def _require_not_own_manager(manager: DeviceCertificate, target: DeviceCertificate) -> None:
+    if target.serial == manager.serial:
+        raise CannotRemoveOwnManager(
+            f"{target.name!r} is this office's own manager device, so it cannot revoke itself; "
+            "nothing was signed. If its keys are lost, keep the authority's directory and enrol another manager first"
+        )
+
+
+def _duplicate_certificates(authority: Authority, revoked: DeviceCertificate) -> list[DeviceCertificate]:
+    """Return other certificates for the same link key, which a restored authority may have issued."""
+    return [
+        certificate
+        for certificate in authority.issued()
+        if certificate.serial != revoked.serial and certificate.link_key == revoked.link_key
+    ]
+
+
+async def _revoke(
+    authority: Authority,
+    device: Device,
+    certificate: DeviceCertificate,
+    request: CutoffRequest,
+    review: Callable[[RevocationPreview], None],
+) -> RevocationResult:
+    office = open_office(authority.directory.parent)
+    revocations = await _publish_revocations(authority, device)
+    current = revocations.holding(certificate.serial)
+    rotated = None
+    if current:
+        office.free_name(certificate)
+        if device.bundle_keys.current() is None:  # An earlier command was interrupted before it rotated the key.
+            rotated = await rotate(device)
+    preview = await _preview(device, certificate, request, revocations)
+    plan, effect = preview.plan, preview.effect
+    review(preview)
+    if not preview.is_new:
+        return RevocationResult(certificate, current[0], False, (), (), plan.left_out, rotated)
+    statement = _sign(authority, certificate.serial, revocations.number(certificate.serial), plan.cutoff)
+    await device.append(Lane.CONTROL, Kind.REVOCATION, statement.body)
+    office.free_name(certificate)
+    rotated = rotated if current else await rotate(device)
+    return RevocationResult(certificate, statement, True, effect.invalidated, effect.reinstated, plan.left_out, rotated)
+
+
+async def rotate_bundle_key(venue: Path) -> KeyRotation:
+    """Publish pending revocations and certificates, then rotate the bundle key."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    async with open_manager(venue) as device:
+        await _publish_revocations(authority, device)
+        known = {certificate.serial for certificate in device.devices.all()}
+        for certificate in authority.issued():
+            if certificate.serial not in known:
+                await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
+        return await rotate(device)
+
+
+def retire(venue: Path, name: str) -> tuple[DeviceCertificate, bool]:
+    """Release a device's name; its entries stay valid. Return its certificate, and False if already released."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    certificate = resolve_device(authority, venue, name, None)
+    if certificate.serial == load_identity(venue / MANAGER_DIRECTORY).certificate.serial:
+        raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is still in use and cannot be retired")
+    return certificate, open_office(venue).free_name(certificate)
+
+
+async def sign_retirements(venue: Path) -> None:
+    """Record retirements in the manager's log. If another process has that open, the next publication does it."""
+    with suppress(StoreInUse):
+        async with open_manager(venue) as device:
+            await record_retirements(device, open_authority(venue / AUTHORITY_DIRECTORY))
+
+
+def resolve_devices(authority: Authority, venue: Path, queries: Iterable[str]) -> list[DeviceCertificate]:
+    """Find every certificate of these devices. A reused name is ambiguous, so that no replacement is hit in error."""
+    wanted = [resolve_device(authority, venue, query, CutoffPreset.HELD).fingerprint for query in queries]
+    issued = authority.issued()
+    return [one for fingerprint in dict.fromkeys(wanted) for one in issued if one.fingerprint == fingerprint]
+
+
+def resolve_device(authority: Authority, venue: Path, query: str, request: CutoffRequest) -> DeviceCertificate:
+    """Find a device by name or fingerprint. Without a cutoff request, a reused name means its active holder."""
+    found = find_device(authority, query)
+    if not found:
+        raise NotIssued(
+            f"no device named {query!r} is enrolled in {venue}; 'tapmesh venue show' lists the known devices. If this "
+            "office was restored from a backup, sync it with a running device: 'tapmesh venue publish --venue "
+            f"{venue}'. Nothing was changed"
+        )
+    active = {holder.serial for holder in authority.active_devices()}
+    by_fingerprint = {certificate.fingerprint: certificate for certificate in found}
+    active_matches = {certificate.fingerprint for certificate in found if certificate.serial in active}
+    if len(by_fingerprint) > 1 and (request is not None or len(active_matches) > 1):
+        now = "are named" if len(active_matches) > 1 else "were named"
+        raise AmbiguousDeviceName(
+            f"{len(by_fingerprint)} devices {now} {query!r}; nothing was signed. Select one by its fingerprint (the "
+            f"active device is listed first): {', '.join(by_fingerprint)}"
+        )
+    return found[0]
+
+
+async def _publish_revocations(authority: Authority, device: Device) -> Revocations:
+    """Publish statements that an interrupted command left in the registry, and return all known revocations."""
+    revocations = _known_revocations(authority, device)
+    for serial in revocations.serials():
+        for statement in revocations.holding(serial):
+            if device.trust.revocations.number(serial) < statement.number:
+                await device.append(Lane.CONTROL, Kind.REVOCATION, statement.body)
+    return revocations
+
+
+def _known_revocations(authority: Authority, device: Device) -> Revocations:
+    revocations = Revocations(authority.revocations())
+    for serial in device.trust.revocations.serials():
+        for statement in device.trust.revocations.holding(serial):
+            revocations.add(statement)
+    return revocations
+
+
+def _sign(authority: Authority, serial: int, last: int, cutoff: Cutoff) -> RevocationStatement:
+    """Sign the statement after number `last`, and store it in the registry."""
+    number = last + 1
+    if was_copied(authority.directory / ROOT_KEY_FILE):
+        number += 1 + secrets.randbelow(_GAP_MAX)
+    if number > REVOCATION_NUMBER_MAX:
+        raise RevocationNumbersExhausted(
+            "this device's revocation has been changed too many times; its current revocation stays in effect"
+        )
+    body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cutoff)
+    statement = parse_revocation(body, authority.root)
+    authority.store_revocation(statement)
+    return statement

@@ -1,0 +1,73 @@
+"""Validation of the seller's details for receipts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from mesh.core.device_name import plain_name
+from mesh.core.siret import SIREN_DIGITS, BadBusinessNumber, parse_siret, parse_vat_number
+from mesh.errors import LocalError
+from mesh.limits import SELLER_TEXT_CHARS_MAX
+from mesh.views.config.automerge_document import NO_FISCAL, is_seller_text
+from mesh.views.config.document import VenueConfig
+from mesh.views.config.seller import SELLER_OPTIONS
+
+
+class BadSellerDetails(LocalError):
+    """A seller detail is invalid, or contradicts another."""
+
+
+def seller_changes(typed: Mapping[str, str | None], config: VenueConfig | None) -> dict[str, Any]:
+    """Return the normalised fields that change, or raise `LocalError`. A new event has no `config` yet."""
+    current = {field: getattr(config, field, None) or "" for field in SELLER_OPTIONS}
+    new = current | {field: _parse(field, text) for field, text in typed.items() if text is not None}
+    siret, vat_number = new["siret"], new["vat_number"]
+    if siret and _is_french(vat_number) and siret[:SIREN_DIGITS] != vat_number[-SIREN_DIGITS:]:
+        raise BadSellerDetails(
+            f"SIRET {siret} and VAT number {vat_number} belong to different companies: the first nine digits of one "
+            "must be the last nine of the other. Nothing was changed"
+        )
+    return {field: value for field, value in new.items() if value != current[field]}
+
+
+def require_fiscal_vat_number(config: VenueConfig, fiscal: str | None, seller: Mapping[str, str]) -> None:
+    """Refuse a change that would leave fiscal mode on with a VAT number that is not French."""
+    is_fiscal = config.fiscal is not None if fiscal is None else fiscal != NO_FISCAL
+    vat_number = seller.get("vat_number", config.vat_number)
+    if is_fiscal and vat_number and not _is_french(vat_number):
+        raise BadSellerDetails(
+            f"fiscal mode requires a French VAT number (FR, 2 characters and the 9-digit SIREN), not {vat_number}. "
+            "Nothing was changed. Change the VAT number too, or leave fiscal mode off"
+        )
+
+
+def vat_number_warning(number: str | None) -> str | None:
+    if not number or _is_french(number):
+        return None
+    from mesh.office.vat_number import looks_mistyped  # noqa: PLC0415 - stdnum is slow to import
+
+    if looks_mistyped(number):
+        return f"WARNING: the VAT number {number} fails its country's check, so it may be mistyped."
+    return None
+
+
+def _is_french(vat_number: str) -> bool:
+    try:
+        parse_vat_number(vat_number)
+    except BadBusinessNumber:
+        return False
+    return True
+
+
+def _parse(field: str, typed: str) -> str:
+    text = plain_name(" ".join(typed.split()))
+    if not is_seller_text(text):
+        raise BadSellerDetails(
+            f"{SELLER_OPTIONS[field]} takes at most {SELLER_TEXT_CHARS_MAX} printable characters; nothing was changed"
+        )
+    if text and field == "vat_number":
+        from mesh.office.vat_number import normalise_vat_number  # noqa: PLC0415 - stdnum is slow to import
+
+        return normalise_vat_number(text)
+    return parse_siret(text) if text and field == "siret" else text

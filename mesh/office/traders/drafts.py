@@ -1,0 +1,106 @@
+"""Turn a manager's requests into records. A request that is already in effect gives nothing new to sign."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import date
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.device_name import check_device_name, plain_name, same_device_name
+from mesh.entries.sale import RATE_MAX
+from mesh.entries.trader import ORGANISER, Assignment, Commission, Payment
+from mesh.errors import LocalError
+from mesh.limits import NAME_BYTES_MAX, NIGHTS_MAX, TRADER_BARS_MAX
+from mesh.office.traders.book import Trader, TraderBook, payment_id
+
+ALL_NIGHTS = range(1, NIGHTS_MAX + 1)
+
+
+class Refused(LocalError):
+    """The request is invalid or ambiguous. Nothing was signed."""
+
+
+def parse_rate(text: str) -> int:
+    """Return a percentage in hundredths of a percent."""
+    match = re.fullmatch(r"([0-9]{1,3})(?:[.,]([0-9]{1,2}))?\s*%?", text.strip())
+    if match is None or (rate := int(match[1] + (match[2] or "").ljust(2, "0"))) > RATE_MAX:
+        raise Refused(f"{text!r} is not a percentage from 0 to 100 with at most two decimals, such as 12.5")
+    return rate
+
+
+def check_payment_day(day: date | None, today: date) -> None:
+    if day is not None and not date(2000, 1, 1) <= day <= today:
+        raise Refused(f"{day} is in the future or too long ago. Record a payment once it has been made")
+
+
+def find_registers(known: Sequence[DeviceCertificate], queries: Sequence[str]) -> list[DeviceCertificate]:
+    """Select registers by fingerprint, or by name. A name includes the devices that had it before a replacement."""
+    found: dict[int, DeviceCertificate] = {}
+    for query in queries:
+        digits, name = query.replace(" ", "").lower(), plain_name(query)
+        matches = [
+            one for one in known if same_device_name(one.name, name) or one.fingerprint.replace(" ", "") == digits
+        ]
+        if not matches:
+            raise Refused(
+                f"no reader or till is named {query!r}; nothing was changed. 'tapmesh venue show' lists the devices. "
+                "One with a join code must join first"
+            )
+        found |= {one.serial: one for one in matches}
+    if len(found) > TRADER_BARS_MAX:
+        raise Refused(f"one command can assign at most {TRADER_BARS_MAX:,} devices; nothing was changed")
+    return list(found.values())
+
+
+def name_trader(book: TraderBook, name: str) -> Trader:
+    """Return the trader of this name, or a new one without commission."""
+    if check_device_name(plain_name(name)) is not None:
+        raise Refused(f"a trader's name must be one line of 1 to {NAME_BYTES_MAX} bytes; nothing was changed")
+    return book.get(name) or Trader(plain_name(name), Commission())
+
+
+def draft_assignment(
+    book: TraderBook, trader: Trader | None, registers: Sequence[DeviceCertificate], nights: range | None
+) -> Assignment | None:
+    """Give registers to a trader, or to the organiser for None. Return None if nothing would change.
+
+    Without `nights`, the assignment is for the whole event, and must not take a bar from another trader by accident.
+    """
+    name, commission = (ORGANISER, Commission()) if trader is None else (trader.name, trader.commission)
+    holders = [(one, holder) for one in registers for _, holder in book.periods(one.serial, nights or ALL_NIGHTS)]
+    for register, holder in holders:
+        if nights is None and holder and holder != name:
+            raise Refused(
+                f"{register.name} belongs to {holder}; nothing was changed. If it changes hands, add --from-night with "
+                "the first night after the change. To correct a mistake for all nights, add --from-night 1"
+            )
+    if all(holder == name for _, holder in holders) and (trader is None or trader == book.get(name)):
+        return None
+    serials = frozenset(register.serial for register in registers)
+    return Assignment(book.next_revision(), name, commission, nights or ALL_NIGHTS, serials)
+
+
+def find_equal_payment(book: TraderBook, trader: Trader, amount_minor: int, day: date | None) -> Payment | None:
+    """Return the payment that a command would repeat. Without a day, any day matches: it may be repeated tomorrow."""
+    payments = reversed(book.payments(trader))
+    return next((one for one in payments if one.amount_minor == amount_minor and day in {None, one.day}), None)
+
+
+def draft_payment(book: TraderBook, trader: Trader, amount_minor: int, day: date) -> Payment:
+    """Return a payment that differs from all recorded ones, even from cancelled ones."""
+    if not amount_minor:
+        raise Refused("the amount must be above 0; nothing was changed")
+    recorded = book.payments(trader, with_cancelled=True)
+    repeats = (one.repeat + 1 for one in recorded if (one.day, one.amount_minor) == (day, amount_minor))
+    return Payment(trader.name, day, amount_minor, max(repeats, default=0))
+
+
+def draft_cancellation(book: TraderBook, wanted_id: str) -> tuple[Payment, bool]:
+    """Return the cancellation of the payment with this id, and whether it is new."""
+    for trader in book.traders():
+        for payment in book.payments(trader, with_cancelled=True):
+            if payment_id(payment) == wanted_id.strip().lower():
+                return replace(payment, is_cancelled=True), not payment.is_cancelled
+    raise Refused(f"no payment has the id {wanted_id!r}; nothing was changed. 'tapmesh traders list' shows the ids")

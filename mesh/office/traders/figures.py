@@ -1,0 +1,179 @@
+"""The money rules of a statement. They group the postings of the sales model (docs/spec/sales.md).
+
+The organiser and the trader's verification both compute every amount here.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from mesh.core.chain import Fields
+from mesh.entries.catalogue import VAT_RATE_SCALE
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.entries.trader import Amounts, Commission
+from mesh.views.sales.journal import Journal, post_shifts
+from mesh.views.sales.postings import SalesAccount
+from mesh.views.sales.takings import Takings
+from mesh.views.sales.totals import SalesTotal, tally
+
+
+class Item(StrEnum):
+    """What a line of a statement is for, in the order of display. The values appear in CSV and JSON."""
+
+    SALES = "sales"
+    REFUNDS = "refunds"
+    CREDITS = "credits_without_receipt"
+    UNPOSTED = "taps_not_posted"
+    TIPS = "tips"
+    DEPOSITS_CHARGED = "deposits_charged"
+    DEPOSITS_RETURNED = "deposits_returned"
+    TOP_UPS = "top_ups"
+    PAYOUTS = "payouts"
+
+
+SALES_ITEMS: Final = frozenset({Item.SALES, Item.REFUNDS, Item.CREDITS, Item.UNPOSTED})
+"""The items on which commission is charged. All but the first reduce it."""
+_ITEMS: Final = {
+    SalesAccount.GOODS: Item.SALES,
+    SalesAccount.UNITEMISED: Item.SALES,
+    SalesAccount.REFUNDS: Item.REFUNDS,
+    SalesAccount.CREDITS: Item.CREDITS,
+    SalesAccount.UNPOSTED: Item.UNPOSTED,
+    SalesAccount.TIPS: Item.TIPS,
+    SalesAccount.DEPOSITS_CHARGED: Item.DEPOSITS_CHARGED,
+    SalesAccount.DEPOSITS_RETURNED: Item.DEPOSITS_RETURNED,
+    SalesAccount.TOP_UPS: Item.TOP_UPS,
+    SalesAccount.PAYOUTS: Item.PAYOUTS,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """What guests paid for an item at one VAT rate by one method. Negative if the money went to them."""
+
+    item: Item
+    rate: int | None
+    method: PaymentMethod
+    gross_minor: int
+    vat_minor: int
+
+
+@dataclass(frozen=True, slots=True)
+class Figures:
+    """The takings of one register in one night."""
+
+    lines: tuple[Line, ...]
+    owed_minor: int
+    """What the ledger owes the bar."""
+
+
+def compute_figures(entries: Iterable[Fields]) -> Figures:
+    """Post the entries of one register in one night.
+
+    No other night is needed, which may be another trader's: the wristband account always equals the posted taps.
+    """
+    journal, takings = Journal(deduplicate=True), Takings()
+    postings = tally(record for shift in post_shifts(entries, journal) for record in shift)
+    totals = defaultdict[tuple[Item, int | None, PaymentMethod], SalesTotal](SalesTotal)
+    for posting, times in (postings + tally(journal.unposted())).items():
+        takings.add(posting, times)
+        if (item := _ITEMS.get(posting.account)) is not None:
+            totals[item, posting.rate, posting.method].credit(posting, times)
+    lines = (Line(*key, total.gross_minor, total.vat_minor) for key, total in totals.items())
+    return Figures(sort_lines(line for line in lines if line.gross_minor or line.vat_minor), takings.owed_minor)
+
+
+def sort_lines(lines: Iterable[Line]) -> tuple[Line, ...]:
+    """Sort by item, then by falling VAT rate, then by payment method."""
+    items, methods = list(Item), list(PAYMENT_METHODS)
+    return tuple(
+        sorted(
+            lines,
+            key=lambda one: (items.index(one.item), one.rate is None, -(one.rate or 0), methods.index(one.method)),
+        )
+    )
+
+
+def night_amounts(bars: Sequence[Figures], commission: Commission) -> Amounts:
+    """Return a trader's totals for one night, before payments. Rounding is per night, so nights sum to the event."""
+    lines = [line for bar in bars for line in bar.lines]
+
+    def gross(*items: Item) -> int:
+        return sum(line.gross_minor for line in lines if line.item in items)
+
+    sales, sales_vat = gross(*SALES_ITEMS), sum(line.vat_minor for line in lines if line.item in SALES_ITEMS)
+    fee = percentage(sales - sales_vat if commission.is_on_net else sales, commission.rate)
+    return Amounts(
+        sales=sales,
+        sales_vat=sales_vat,
+        tips=gross(Item.TIPS),
+        deposits_charged=gross(Item.DEPOSITS_CHARGED),
+        deposits_returned=-gross(Item.DEPOSITS_RETURNED),
+        owed=sum(bar.owed_minor for bar in bars),
+        top_ups=gross(Item.TOP_UPS),
+        payouts=-gross(Item.PAYOUTS),
+        commission=fee,
+        commission_vat=percentage(fee, commission.vat_rate),
+    )
+
+
+def percentage(amount_minor: int, rate: int) -> int:
+    """Apply a rate in hundredths of a percent, rounding half away from zero.
+
+    >>> percentage(1005, 1000), percentage(-1005, 1000)
+    (101, -101)
+    """
+    rounded = (2 * abs(amount_minor) * rate + VAT_RATE_SCALE) // (2 * VAT_RATE_SCALE)
+    return rounded if amount_minor >= 0 else -rounded
+
+
+def sum_amounts(parts: Iterable[Amounts]) -> Amounts:
+    return Amounts(*map(sum, zip(*parts, strict=True)))
+
+
+def settlement(amounts: Amounts) -> dict[str, int]:
+    """Return the signed terms of the amount due. The keys appear in CSV and JSON.
+
+    Deposits and top-ups belong to the organiser however the guest paid, and the organiser bears returned deposits and
+    payouts however the guest received them. The trader has the cash and card payments of its registers.
+    """
+    takings = amounts.sales + amounts.tips + amounts.deposits_charged - amounts.deposits_returned
+    return {
+        "sales": amounts.sales,
+        "tips": amounts.tips,
+        "deposits_less_returns": amounts.deposits_charged - amounts.deposits_returned,
+        "cash_and_card": amounts.owed - takings,
+        "deposits_charged": -amounts.deposits_charged,
+        "deposits_returned": amounts.deposits_returned,
+        "top_ups": -amounts.top_ups,
+        "payouts": amounts.payouts,
+        "commission": -amounts.commission,
+        "commission_vat": -amounts.commission_vat,
+        "payments": -amounts.paid,
+    }
+
+
+def amount_due(amounts: Amounts) -> int:
+    """Return what the organiser still has to pay. It is negative if the trader has to pay."""
+    return sum(settlement(amounts).values())
+
+
+def apply_payments(payments: Sequence[int], due: Mapping[int, int]) -> list[dict[int, int]]:
+    """Return the share of each payment by night. A payment settles the oldest nights first, and the last has the rest.
+
+    >>> apply_payments([70, 50], {1: 100, 2: -5, 3: 10})
+    [{1: 70}, {1: 30, 3: 20}]
+    """
+    remaining, shares = dict(sorted(due.items())), []
+    for amount in payments:
+        left, by_night = amount, {}
+        for night, open_minor in remaining.items():
+            share = left if night == max(remaining) else sorted((0, left, open_minor))[1]
+            if share:
+                by_night[night], remaining[night], left = share, open_minor - share, left - share
+        shares.append(by_night)
+    return shares

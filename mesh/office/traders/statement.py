@@ -1,0 +1,182 @@
+"""A statement as plain data, and its JSON form (docs/spec/statement.md). The HTML and the CSV are rendered from it."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, is_dataclass
+from enum import Enum
+from functools import cache
+from types import NoneType, UnionType
+from typing import Any, Final, get_args, get_origin, get_type_hints
+
+from mesh.core.currency import CURRENCY_EXPONENT_MAX, Currency, is_currency_code
+from mesh.entries.trader import Amounts, Commission
+from mesh.errors import PeerError
+from mesh.office.traders.figures import Figures, night_amounts, sum_amounts
+
+WHOLE_EVENT: Final = 0
+"""The night of a statement for the whole event."""
+_hints: Final = cache(get_type_hints)
+
+
+class BadStatement(PeerError):
+    """A statement is malformed, or its evidence does not support it."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogRange:
+    """The stored entries of a money log within a range of seqs. Ids are hexadecimal."""
+
+    log: str
+    first_seq: int
+    last_seq: int
+    digest: str
+    """The SHA-256 of the entries' sorted ids."""
+    excluded: tuple[str, ...]
+    """The id prefixes of the entries that do not count, such as aborted or repeated taps."""
+
+
+@dataclass(frozen=True, slots=True)
+class CloseReference:
+    """A register's CLOSE entry, and the number of the night's entries that it names and the statement lacks."""
+
+    log: str
+    seq: int
+    id: str
+    missing: int
+
+
+@dataclass(frozen=True, slots=True)
+class BarNight:
+    """One register in one night: the unit that belongs to a trader."""
+
+    bar: str
+    serial: str
+    night: int
+    day: str
+    """The date of its first entry in the office's time zone; empty if it has none."""
+    logs: tuple[LogRange, ...]
+    close: CloseReference | None
+    is_complete: bool
+    figures: Figures
+    untrusted_minor: int
+    """The part of the amount due, before commission, that comes from entries after a cutoff or a fork."""
+    cut_off_entries: int
+    """The number of taps and receipts that are excluded because they follow a revocation's cutoff."""
+    excluded_owed_minor: int
+    """What those entries add to the amount that the ledger owes the bar. Refunds make it negative."""
+    is_given_up: bool
+    """True if the register was written off or revoked, so that the night no longer waits for its entries."""
+    inherited_refunds_minor: int
+    """The goods and tips that it refunded from sales which it had made for another trader, or for the organiser."""
+
+
+@dataclass(frozen=True, slots=True)
+class AppliedPayment:
+    day: str
+    amount_minor: int
+    applied_minor: int
+    """The part that settles the statement's period."""
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """All that a statement says about the trader's account. Any change needs a new statement."""
+
+    event: str
+    seller_name: str | None
+    seller_address: str | None
+    vat_number: str | None
+    currency: Currency
+    trader: str
+    commission: Commission
+    night: int
+    corrections_night: int | None
+    """The number under which `bars` has sales after the end of the event; None if it has none."""
+    is_event_open: bool
+    """True for a statement of the whole event before a manager has ended it."""
+    bars: tuple[BarNight, ...]
+    payments: tuple[AppliedPayment, ...]
+
+    @property
+    def is_provisional(self) -> bool:
+        return self.is_event_open or not all(bar.is_complete for bar in self.bars)
+
+    @property
+    def amounts(self) -> Amounts:
+        total = sum_amounts(amounts_by_night(self.bars, self.commission).values())
+        return total._replace(paid=sum(payment.applied_minor for payment in self.payments))
+
+    @property
+    def digest(self) -> bytes:
+        return hashlib.sha256(_encode(self)).digest()
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierStatement:
+    number: int
+    day: str
+    amounts: Amounts
+
+
+@dataclass(frozen=True, slots=True)
+class Statement:
+    number: int
+    day: str
+    signer: str
+    previous: EarlierStatement | None
+    contents: Contents
+
+    @property
+    def is_correction(self) -> bool:
+        """True if it replaces a statement that differs by more than payments."""
+        return self.previous is not None and self.previous.amounts._replace(paid=0) != self.contents.amounts._replace(
+            paid=0
+        )
+
+
+def amounts_by_night(bars: Iterable[BarNight], commission: Commission) -> dict[int, Amounts]:
+    nights = defaultdict[int, list[Figures]](list)
+    for bar in bars:
+        nights[bar.night].append(bar.figures)
+    return {night: night_amounts(nights[night], commission) for night in sorted(nights)}
+
+
+def encode_statement(statement: Statement) -> bytes:
+    return _encode(statement)
+
+
+def _encode(value: Statement | Contents) -> bytes:
+    return (json.dumps(asdict(value), ensure_ascii=False, indent=1) + "\n").encode()
+
+
+def decode_statement(data: bytes) -> Statement:
+    """Parse the result of :func:`encode_statement`, or raise :class:`BadStatement`."""
+    try:
+        statement: Statement = _load(Statement, json.loads(data))
+    except (ValueError, TypeError, RecursionError) as error:
+        raise BadStatement(f"its data is malformed, or from a newer version of tapmesh ({error})") from error
+    currency = statement.contents.currency
+    if not (is_currency_code(currency.code) and 0 <= currency.exponent <= CURRENCY_EXPONENT_MAX):
+        raise BadStatement("its currency is invalid")
+    return statement
+
+
+def _load(hint: Any, value: Any) -> Any:
+    """Convert a JSON value to the annotated type, or raise `ValueError` or `TypeError`."""
+    if get_origin(hint) is UnionType:
+        return None if value is None else _load(next(one for one in get_args(hint) if one is not NoneType), value)
+    if get_origin(hint) is tuple and type(value) is list:
+        return tuple(_load(get_args(hint)[0], item) for item in value)
+    if hint is Amounts and type(value) is list and len(value) == len(Amounts._fields):
+        return Amounts(*(_load(int, item) for item in value))
+    if isinstance(hint, type) and is_dataclass(hint) and type(value) is dict and value.keys() == _hints(hint).keys():
+        return hint(**{name: _load(member, value[name]) for name, member in _hints(hint).items()})
+    if isinstance(hint, type) and issubclass(hint, Enum):
+        return hint(value)
+    if type(value) is hint and (hint is not str or value.isprintable()):
+        return value
+    raise TypeError(f"expected {hint.__name__}")

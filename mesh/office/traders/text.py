@@ -1,0 +1,293 @@
+"""The text and JSON output of `tapmesh traders`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from mesh.core.currency import Currency
+from mesh.core.text import format_count
+from mesh.entries.trader import Amounts, Assignment, Commission, Payment
+from mesh.formatting.table import format_section, format_table, join_sections
+from mesh.office.traders.accounts import Accounts, TraderAccount
+from mesh.office.traders.bar_nights import BarNightReader
+from mesh.office.traders.book import Trader, TraderBook, payment_id
+from mesh.office.traders.documents import bar_notes, format_rate, period_title, provisional_reasons, settlement_table
+from mesh.office.traders.drafts import ALL_NIGHTS
+from mesh.office.traders.evidence import VerifiedStatement
+from mesh.office.traders.figures import amount_due, settlement, sum_amounts
+from mesh.office.traders.office import Issue
+from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
+from mesh.shell.system.output import Json
+from mesh.views.config.document import VenueConfig
+from mesh.views.register.sales import format_plain_amount
+
+
+def nights_text(nights: range) -> str:
+    if nights == ALL_NIGHTS:
+        return "all nights"
+    if nights.stop == ALL_NIGHTS.stop:
+        return f"from night {nights.start}"
+    return f"night {nights.start}" if len(nights) == 1 else f"nights {nights.start} to {nights[-1]}"
+
+
+def commission_text(commission: Commission) -> str:
+    if not commission.rate:
+        return "none"
+    base = "without" if commission.is_on_net else "with"
+    return f"{format_rate(commission.rate)} of sales {base} VAT, plus {format_rate(commission.vat_rate)} VAT"
+
+
+def payment_text(payment: Payment, currency: Currency) -> str:
+    amount, direction = currency.format(abs(payment.amount_minor)), "to" if payment.amount_minor > 0 else "from"
+    return f"payment {payment_id(payment)} of {amount} {direction} {payment.trader} on {payment.day}"
+
+
+def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> list[str]:
+    """Compare a new payment with what the trader's latest statements leave due. `book` does not have it yet."""
+    trader = book.find(payment.trader)
+    if not (issued := book.statements(trader)):
+        return []
+    latest = {one.night: one for one in issued}
+    nights = [one for night, one in latest.items() if night != WHOLE_EVENT]
+    paid = sum(one.amount_minor for one in book.payments(trader))
+    periods = [issued[-1]] if issued[-1].night == WHOLE_EVENT else nights
+    due = sum(amount_due(one.amounts) + one.amounts.paid for one in periods) - paid
+    if min(0, due) <= payment.amount_minor <= max(0, due):
+        return []
+    amount = currency.format(abs(due))
+    owed = f"{trader.name} owed the organiser {amount}" if due < 0 else f"{amount} was due to {trader.name}"
+    return [f"Warning: by the statements so far, {owed}. Check the amount, and who paid whom."]
+
+
+def amount_fields(amounts: Amounts) -> dict[str, Json]:
+    return {f"{name}_minor": value for name, value in {**amounts._asdict(), "due": amount_due(amounts)}.items()}
+
+
+class Overview:
+    """What is due to each trader for the whole event, and how that follows from what the ledger owes the bars."""
+
+    def __init__(self, reader: BarNightReader, book: TraderBook, config: VenueConfig) -> None:
+        self._reader, self._book, self._config = reader, book, config
+        self._money = partial(format_plain_amount, currency=config.currency)
+        self._accounts = accounts = Accounts(reader, book)
+        self._rows: list[tuple[TraderAccount, Contents]] = [
+            (account, accounts.contents(account, config))
+            for account in accounts.traders
+            if self._bars(account.trader) or account.payments or book.statements(account.trader)
+        ]
+        self._own_minor = sum(bar.figures.owed_minor for bar in accounts.own_bars)
+        bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
+        self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
+        self._total = sum_amounts(contents.amounts for _, contents in self._rows)
+
+    def _bars(self, trader: Trader) -> list[tuple[int, range]]:
+        return [
+            (register.serial, nights)
+            for register in self._reader.registers
+            for nights, holder in self._book.periods(register.serial, ALL_NIGHTS)
+            if holder == trader.name
+        ]
+
+    def fields(self) -> dict[str, Json]:
+        return {
+            "currency": self._config.currency.code,
+            "exponent": self._config.currency.exponent,
+            "traders": [self._trader_fields(*row) for row in self._rows],
+            "total": amount_fields(self._total),
+            "own_bars_owed_minor": self._own_minor,
+            "excluded_owed_minor": self._excluded_minor,
+            "owed_to_bars_minor": self._total.owed + self._own_minor + self._excluded_minor,
+            "warnings": list(self._warnings()),
+        }
+
+    def _trader_fields(self, account: TraderAccount, contents: Contents) -> Json:
+        trader, labels = account.trader, self._reader.labels
+        return {
+            "name": trader.name,
+            **amount_fields(contents.amounts),
+            "provisional": contents.is_provisional,
+            "bars": [
+                {"device": labels[serial], "serial": str(serial), "first_night": nights[0], "last_night": nights[-1]}
+                for serial, nights in self._bars(trader)
+            ],
+            "payments": [
+                {"id": payment_id(one), "day": one.day.isoformat(), "amount_minor": one.amount_minor}
+                for one in account.payments
+            ],
+            "statements": [
+                {"number": one.number, "night": one.night or None, "replaces": one.previous or None}
+                | {"day": one.day.isoformat(), "due_minor": amount_due(one.amounts)}
+                for one in self._book.statements(trader)
+            ],
+        }
+
+    def lines(self) -> Iterator[str]:
+        if not self._rows:
+            return iter(["No trader has a bar. Assign bars with 'tapmesh traders assign'.", *self._warnings()])
+        owed = {
+            "Traders' bars": self._total.owed,
+            "The organiser's own bars": self._own_minor,
+            **({"Refunds after a cutoff, left out": self._excluded_minor} if self._excluded_minor else {}),
+            "Total, as in 'tapmesh settlement show'": self._total.owed + self._own_minor + self._excluded_minor,
+        }
+        return join_sections(
+            [f"Traders at {self._config.name}, whole event, amounts in {self._config.currency.code}"],
+            format_section("Due to each trader", self._due_lines()),
+            format_section("Owed to bars", format_table(((key, self._money(owed[key])) for key in owed), "<>")),
+            *(format_section(account.trader.name, self._trader_lines(account)) for account, _ in self._rows),
+            self._warnings(),
+        )
+
+    def _due_lines(self) -> Iterator[str]:
+        def cells(amounts: Amounts) -> Iterator[str]:
+            terms = settlement(amounts)
+            pairs = ("deposits_charged", "deposits_returned"), ("top_ups", "payouts"), ("commission", "commission_vat")
+            sums = (terms[first] + terms[second] for first, second in pairs)
+            return map(self._money, (amounts.owed, *sums, terms["payments"], amount_due(amounts)))
+
+        rows = [
+            (contents.trader, *cells(contents.amounts), "provisional" if contents.is_provisional else "final")
+            for _, contents in self._rows
+        ]
+        header = ("Trader", "Owed to its bars", "Deposits", "Top-ups", "Commission", "Payments", "Due", "Status")
+        yield from format_table([header, *rows, ("Total", *cells(self._total))], "<>>>>>><")
+        yield "Note: Commission includes its VAT. If the amount due is negative, the trader owes the organiser."
+
+    def _trader_lines(self, account: TraderAccount) -> list[str]:
+        trader, money = account.trader, self._config.currency.format
+        rows = [("Commission", commission_text(trader.commission))]
+        rows += [
+            ("Bar", f"{self._reader.labels[serial]}, {nights_text(nights)}") for serial, nights in self._bars(trader)
+        ]
+        for payment in self._book.payments(trader, with_cancelled=True):
+            note = ", cancelled" if payment.is_cancelled else ""
+            rows.append((f"Payment {payment_id(payment)}", f"{payment.day}, {money(payment.amount_minor)}{note}"))
+        latest = {one.night: one for one in self._book.statements(trader)}
+        for issued in sorted(latest.values(), key=lambda one: one.number):
+            contents = self._accounts.contents(account, self._config, issued.night)
+            period = period_title(contents, issued.night).lower()
+            text = f"{issued.day}, {period}, {money(amount_due(issued.amounts))} due"
+            note = "" if issued.amounts == contents.amounts else ", out of date"
+            rows.append((f"Statement {issued.number}", text + note))
+        return format_table(rows)
+
+    def _warnings(self) -> Iterator[str]:
+        for register, night, trader in self._accounts.namesakes:
+            yield (
+                f"Warning: {self._reader.labels[register.serial]} has takings in night {night} and no trader. If it "
+                f"replaced a device of {trader}, assign it again."
+            )
+        for _, contents in self._rows:
+            yield from (f"Warning: {note}" for note in bar_notes(contents))
+        numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
+        for number in sorted(number for number, uses in numbers.items() if uses > 1):
+            yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
+        if concurrent := sorted({one.trader or "the organiser" for one in self._book.concurrent_assignments()}):
+            yield (
+                "Warning: offices that had not synced made assignments, so an earlier one may override a later one. "
+                f"Check the bars and commissions of {', '.join(concurrent)}, and look for payments recorded twice."
+            )
+        for name in sorted({one.trader for one in self._book.ignored if isinstance(one, Assignment)}):
+            yield f"Warning: an assignment to {name or 'the organiser'} is ignored, because its manager was revoked."
+        for payment in sorted((one for one in self._book.ignored if isinstance(one, Payment)), key=Payment.encode):
+            subject = ("the cancellation of " if payment.is_cancelled else "") + payment_text(
+                payment, self._config.currency
+            )
+            yield f"Warning: {subject} is ignored, because its manager was revoked. If it is genuine, record it again."
+
+
+def statement_fields(statement: Statement) -> dict[str, Json]:
+    contents = statement.contents
+    return {
+        "number": statement.number,
+        "trader": contents.trader,
+        "night": None if contents.night == WHOLE_EVENT else contents.night,
+        "replaces": statement.previous.number if statement.previous else None,
+        "provisional": contents.is_provisional,
+        "currency": contents.currency.code,
+        **amount_fields(contents.amounts),
+    }
+
+
+def issue_lines(issues: Sequence[Issue]) -> Iterator[str]:
+    rows = [("Number", "Trader", "Amount due", "Status", "")]
+    for issue in issues:
+        statement, contents, note = issue.statement, issue.statement.contents, "new" if issue.is_new else "unchanged"
+        due, status = amount_due(contents.amounts), "provisional" if contents.is_provisional else "final"
+        if issue.is_new and (previous := statement.previous) is not None:
+            difference = contents.currency.format(due - amount_due(previous.amounts))
+            note = f"{'corrects' if statement.is_correction else 'replaces'} statement {previous.number} ({difference})"
+        rows.append((str(statement.number), contents.trader, contents.currency.format(due), status, note))
+    yield from format_table(rows, "><><")
+    reasons = (reason for issue in issues for reason in provisional_reasons(issue.statement.contents))
+    yield from (f"Provisional: {reason}" for reason in dict.fromkeys(reasons))
+    yield from issue_warnings(issues)
+
+
+def issue_warnings(issues: Sequence[Issue]) -> list[str]:
+    return [f"Warning: {note}" for issue in issues for note in bar_notes(issue.statement.contents)]
+
+
+def verification_fields(verified: VerifiedStatement, files: Sequence[str]) -> dict[str, Json]:
+    bars = verified.statement.contents.bars
+    return {
+        **statement_fields(verified.statement),
+        "signer": verified.signer.name,
+        "entries": verified.entries,
+        "documents": list(files),
+        "is_page_reproduced": verified.is_page_reproduced,
+        "not_closed": [{"device": bar.bar, "night": bar.night} for bar in bars if bar.close is None],
+        "missing_entries": sum(bar.close.missing for bar in bars if bar.close is not None),
+        "unexplained_entries": verified.unexplained,
+        "unexplained_minor": verified.unexplained_minor,
+    }
+
+
+def verification_lines(verified: VerifiedStatement, files: Sequence[str]) -> Iterator[str]:
+    """`files` names the copies of the documents that were found to be unchanged."""
+    statement, contents = verified.statement, verified.statement.contents
+    table, status = settlement_table(statement), "provisional" if contents.is_provisional else "final"
+    period = period_title(contents, contents.night).lower()
+    unclosed = [
+        f"{one.bar} ({period_title(contents, one.night).lower()})" for one in contents.bars if one.close is None
+    ]
+    proven = [
+        f"The takings were recomputed from {format_count(verified.entries, 'entry', 'entries')} that your bars signed.",
+        *(f"{name} is the signed document." for name in files),
+    ]
+    if closed := sum(bar.close is not None and not bar.close.missing for bar in contents.bars):
+        proven.insert(
+            1, f"No entry is missing up to the bars' own closes ({closed} of {len(contents.bars)} bar nights)."
+        )
+    stated = [
+        "Which bars and nights are yours, the commission rates, the payments and any earlier statement.",
+        "That your bars sold nothing after these closes. Compare the takings with your Z reports.",
+        f"That the statement is {status}, that no newer one exists, and that its signer is not revoked.",
+    ]
+    if not verified.is_page_reproduced:
+        stated.append("The HTML page, which differs from the one that this version prints. Rely on the figures above.")
+    if unclosed:
+        stated.append(f"That no entry is missing for these bars, which have no valid close: {', '.join(unclosed)}.")
+    if verified.unexplained:
+        stated.append(
+            f"That {format_count(verified.unexplained, 'entry', 'entries')} with taps of "
+            f"{contents.currency.format(verified.unexplained_minor)} must not count. No abort explains this."
+        )
+    return join_sections(
+        [
+            f"Statement {statement.number} for {contents.trader} is valid: {contents.event}, {period}, {status}.",
+            f"Signed by {verified.signer.name} ({verified.signer.fingerprint}), dated {statement.day}.",
+            *provisional_reasons(contents),
+            *bar_notes(contents),
+        ],
+        [*format_table([table.header, *(row.cells for row in table.rows)], "<>"), *filter(None, [table.note])],
+        format_section("Verified", proven),
+        format_section("On the signer's word", stated),
+        [
+            "Keep the evidence file private. It has your bars' receipts, with each guest's wristband id and balance,",
+            "and a key id of the device that the guest used before. It has no other trader's entries. But if a bar",
+            "changed hands, its drawer counts have the register's grand total of all nights, as its Z reports do.",
+        ],
+    )

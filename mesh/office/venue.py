@@ -1,0 +1,273 @@
+"""Venue administration: create an event, enrol devices, edit the venue configuration and build bootstrap bundles.
+
+Each `venue` argument is a directory with `authority/` (the root key, off the mesh) and `manager/` (the device that
+publishes the authority's decisions). Certificates are published as DEVICE entries, so that every reader can verify
+other devices' wristband signatures. Publishing follows the registry, so the next command completes an interrupted one.
+"""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from mesh.core.bundle_key import KEY_BYTES, key_id
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.device_name import folded_name
+from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_response
+from mesh.core.join import DeviceAssignment
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.programs import needs_zone
+from mesh.core.zone import plain_zone
+from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
+from mesh.entries.rules import RULES_LATEST
+from mesh.errors import LocalError
+from mesh.office.chip_keys import distribute_chip_keys
+from mesh.office.join_codes import open_office, read_code_records
+from mesh.office.manager import open_manager
+from mesh.office.sign_off import record_retirements
+from mesh.shell.devices.device import Device, QuotaExhausted, open_device
+from mesh.shell.devices.key_distribution import distribute_missing_keys, publish_wristband_key
+from mesh.shell.identity.authority import (
+    AUTHORITY_DIRECTORY,
+    MANAGER_DIRECTORY,
+    Authority,
+    create_authority,
+    open_authority,
+)
+from mesh.shell.identity.enrolment import install_certificate, make_device, validate_response
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
+from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent, write_new_file
+from mesh.views.config.automerge_document import (
+    CARD_ID_KEY_BYTES,
+    EVENT_BYTES,
+    BadEdit,
+    ConfigEdit,
+    ConfigFields,
+    check_fields,
+    make_change,
+    make_initial_change,
+)
+from mesh.views.config.document import VenueConfig
+
+_ZONES_PER_EDIT: Final = 200
+"""This many of the longest device and zone names fit in one entry."""
+
+
+class NotIssued(LocalError):
+    """No certificate was issued for that name."""
+
+
+class HasMacKey(LocalError):
+    """The venue already has a MAC key for small chips; replacing it would invalidate their records."""
+
+
+class HasRules(LocalError):
+    """The event already uses the newest accounting rules."""
+
+
+class OlderDevices(LocalError):
+    """Some selling devices have not announced support for the newest accounting rules."""
+
+
+class NoDocument(LocalError):
+    """The manager device has no readable venue configuration."""
+
+
+async def create_venue(
+    directory: Path, manager: str, fields: ConfigFields, *, is_test: bool = False, marker: str | None = None
+) -> VenueRoot:
+    """Atomically create a venue directory with an authority, a manager called `manager` and a configuration.
+
+    The event id and both wristband keys in `fields` are replaced with random ones. `is_test` marks a test event.
+    `marker` names an empty file that the directory has from the start.
+    Returns the root certificate. Raises `LocalError` if the directory exists.
+    """
+    wristband_key = secrets.token_bytes(KEY_BYTES)
+    generated = replace(
+        fields,
+        event=secrets.token_bytes(EVENT_BYTES),
+        card_id_key=secrets.token_bytes(CARD_ID_KEY_BYTES),
+        card_mac_key=None,
+        card_key_id=key_id(wristband_key),
+        rules=RULES_LATEST,
+    )
+    check_fields(generated)
+    require_absent(directory)
+    partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
+    make_new_directory(partial)
+    try:
+        root = await _fill_venue(partial, manager, generated, wristband_key, is_test=is_test)
+        if marker is not None:
+            write_new_file(partial / marker, b"")
+        rename_into_place(partial, directory)
+    finally:
+        shutil.rmtree(partial, ignore_errors=True)
+    return root
+
+
+async def _fill_venue(
+    directory: Path, manager: str, fields: ConfigFields, wristband_key: bytes | None = None, *, is_test: bool = False
+) -> VenueRoot:
+    authority = create_authority(directory / AUTHORITY_DIRECTORY, fields.name, is_test=is_test)
+    request = make_device(directory / MANAGER_DIRECTORY, manager)
+    certificate = authority.sign_request(request, frozenset({Role.MANAGER}))
+    response = EnrolmentResponse(authority.root, certificate, ())
+    install_certificate(directory / MANAGER_DIRECTORY, response)
+    async with open_device(directory / MANAGER_DIRECTORY) as device:
+        log_id = await device.open_lane(Lane.CONTROL)
+        await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(log_id, fields))
+        if wristband_key is not None:
+            await publish_wristband_key(device, wristband_key)
+    return authority.root
+
+
+async def enrol(
+    venue: Path, request: EnrolmentRequest, roles: frozenset[Role], zone: str | None = None
+) -> tuple[DeviceCertificate, bytes]:
+    """Issue and publish a certificate, and return it with the encoded response for :func:`accept_response`.
+
+    Without `zone`, the device has the zone that the device list gives its name, if any. Raises `LocalError` if the
+    name or a key is taken, `zone` is invalid, or the authority is a stale backup.
+    """
+    if zone is not None and zone not in (zones := (await edit_document(venue, ConfigEdit())).zones):
+        raise LocalError(f"there is no zone {zone!r} (zones: {', '.join(zones)}); no device was enrolled")
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    certificate = authority.sign_request(request, roles)
+    if zone is not None:
+        open_office(venue).list_enrolled(DeviceAssignment(certificate.name, roles, zone))
+    return certificate, await _build_response(venue, authority, certificate)
+
+
+async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, bytes]:
+    """Return an enrolled device's certificate and a new response for it, or raise :class:`NotIssued`."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    for certificate in authority.active_devices():
+        if certificate.name == name:
+            return certificate, await _build_response(venue, authority, certificate)
+    raise NotIssued(f"no device named {name!r} is enrolled in {venue}; 'tapmesh venue show' lists the known devices")
+
+
+async def _build_response(venue: Path, authority: Authority, certificate: DeviceCertificate) -> bytes:
+    return make_response(authority.root, certificate, await build_bootstrap(venue))
+
+
+async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
+    """Publish pending certificates, retirements and keys, and return the encoded batches of a bootstrap bundle."""
+    manager, authority = venue / MANAGER_DIRECTORY, open_authority(venue / AUTHORITY_DIRECTORY)
+    issued = authority.issued()
+    async with open_device(manager) as device:
+        known = {certificate.serial for certificate in device.devices.all()}
+        for certificate in issued:
+            if certificate.serial not in known:
+                await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
+        await record_retirements(device, authority)
+        await _record_zones(device, authority)
+        await distribute_missing_keys(device)
+        await distribute_chip_keys(device, authority)
+    return export_bootstrap(load_identity(manager))
+
+
+async def _record_zones(manager: Device, authority: Authority) -> None:
+    """Copy the zones of the device list into the venue configuration, where devices and dashboards read them."""
+    if (config := manager.venue.document()) is None:
+        return
+    enrolled = {folded_name(device.name): device.name for device in authority.active_devices()}
+    listed = {record.place.name: record.place.zone for record in read_code_records(authority) if record.place.zone}
+    # A device that was enrolled by file may be spelt differently in the list. An exact match takes precedence.
+    zones = {enrolled.get(folded_name(name), name): zone for name, zone in listed.items()} | listed
+    recorded = dict(config.device_zones)
+    changes = [(name, zone) for name, zone in zones.items() if zone != recorded.get(name) and zone in config.zones]
+    with suppress(QuotaExhausted, BadEdit):  # Enrolment and revocation must work even then.
+        await _append_zones(manager, changes)
+
+
+async def pin_default_zone(venue: Path) -> str | None:
+    """Record an event's only zone for the devices that rely on it, and return it if any do.
+
+    Once a second zone is added, they would otherwise refuse to start. This includes those that have yet to join.
+    """
+    async with open_manager(venue) as manager:
+        if (config := manager.venue.document()) is None or len(config.zones) != 1:
+            return None
+        names = {device.name for device in manager.devices.all() if needs_zone(device.roles)}
+        with suppress(LocalError):  # A further manager has no device list.
+            listed = (record.place for record in read_code_records(open_authority(venue / AUTHORITY_DIRECTORY)))
+            names |= {place.name for place in listed if place.zone is None and needs_zone(place.roles)}
+        changes = [(name, config.zones[0]) for name in sorted(names - dict(config.device_zones).keys())]
+        await _append_zones(manager, changes)
+    return config.zones[0] if changes else None
+
+
+async def devices_in_zones(venue: Path, zones: Collection[str]) -> list[str]:
+    """Return the names that the venue configuration places in these zones."""
+    async with open_manager(venue) as manager:
+        config, plain = manager.venue.document(), set(map(plain_zone, zones))
+    return [] if config is None else [name for name, zone in config.device_zones if plain_zone(zone) in plain]
+
+
+async def _append_zones(manager: Device, changes: Sequence[tuple[str, str]]) -> None:
+    for start in range(0, len(changes), _ZONES_PER_EDIT):
+        await append_edit(manager, ConfigEdit(device_zones=tuple(changes[start : start + _ZONES_PER_EDIT])))
+
+
+async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:
+    """Apply `edit`, which may be empty, and return the venue configuration. Raises :class:`NoDocument`."""
+    async with open_manager(venue) as device:
+        if edit != ConfigEdit():
+            await append_edit(device, edit)
+        document = device.venue.document()
+    if document is None:
+        raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
+    return document
+
+
+async def append_edit(manager: Device, edit: ConfigEdit) -> None:
+    """Record an edit of the venue configuration in an open manager's log."""
+    log_id = await manager.open_lane(Lane.CONTROL)
+    await manager.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_change(manager.venue.changes(), log_id, edit))
+
+
+async def allow_small_chips(venue: Path) -> VenueConfig:
+    """Add the MAC key for NTAG wristbands to an older configuration and return that, or raise :class:`HasMacKey`."""
+    document = await edit_document(venue, ConfigEdit())
+    if document.takes_small_chips:
+        raise HasMacKey(f"{document.name} already accepts NTAG wristbands; its key was not changed")
+    return await edit_document(venue, ConfigEdit(card_mac_key=secrets.token_bytes(CARD_MAC_KEY_BYTES)))
+
+
+async def upgrade_rules(venue: Path) -> None:
+    """Switch to the newest accounting rules that all devices support. Raises `HasRules` or `OlderDevices`."""
+    document = await edit_document(venue, ConfigEdit())
+    if document.rules >= RULES_LATEST:
+        raise HasRules(f"{document.name} already uses these rules; nothing was changed")
+    active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
+    async with open_manager(venue) as device:
+        behind = {
+            rules: device.views.rules.behind(active, rules) for rules in range(document.rules + 1, RULES_LATEST + 1)
+        }
+    supported = [rules for rules, outdated in behind.items() if not outdated]
+    if not supported:
+        names = ", ".join(certificate.name for certificate in behind[RULES_LATEST])
+        raise OlderDevices(
+            f"these devices are not known to run this version: {names}. They would keep using the old accounting "
+            "rules, so nothing was changed. Update them, including any settlement service on a gateway. Start them, "
+            "sync this office with them ('tapmesh venue publish'), then try again. For a device that is permanently "
+            "gone, run 'tapmesh venue retire'"
+        )
+    await edit_document(venue, ConfigEdit(rules=max(supported)))
+
+
+def accept_response(directory: Path, data: bytes) -> tuple[EnrolmentResponse, int]:
+    """Complete a device's enrolment. Return the parsed response and the number of entries imported from it.
+
+    Raises `PeerError` for an invalid response, and `LocalError` if the device is already enrolled.
+    """
+    response = validate_response(directory, data)
+    install_certificate(directory, response)
+    return response, import_bootstrap(load_identity(directory), response.starter)

@@ -1,1 +1,0 @@
-"""Bank payouts after the event: claims, payout runs and bank files. No I/O."""

@@ -1,0 +1,197 @@
+"""`tapmesh payouts` on a real event directory, guest page and ledger. Only the network between them is left out."""
+
+import shutil
+import sqlite3
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.office.commands import payouts as cli
+from mesh.cli import main
+from mesh.entries.bank_payout import ReversalReason
+from mesh.office.payouts.directory import DirectoryOffice
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import Wristband
+from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, GuestEvent, create_office, serving
+from tests.support.payout_desk import Desk
+
+
+@pytest.fixture(scope="module")
+def new_office(tmp_path_factory):
+    return create_office(tmp_path_factory.mktemp("payouts") / "event")
+
+
+@pytest.fixture
+def desk(tmp_path, new_office, monkeypatch):
+    venue = shutil.copytree(new_office[0], tmp_path / "event")
+    shutil.rmtree(venue / "authority/here")
+    with GuestEvent(tmp_path, (venue, new_office[1])) as event:
+        desk = Desk(event)
+        reached = SimpleNamespace(reached=["Gate"], summary="Published.", warnings=[])
+        for name in ("fetch_entries", "sync_with_devices"):
+            monkeypatch.setattr(cli, name, lambda *arguments, **options: reached)
+        monkeypatch.setattr(cli, "connect_office", lambda *_: DirectoryOffice(venue, lambda: None, desk.ledger_heads))
+        monkeypatch.setattr("mesh.office.payouts.directory.collect_closed_devices", lambda: None)  # Slow in pytest.
+        yield desk
+
+
+@pytest.fixture
+def ended(desk, monkeypatch):
+    """The ledger is not an enrolled device here, so the night needs no acknowledgements."""
+    desk.receive_logs()
+    monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
+    return desk
+
+
+def test_a_run_is_not_signed_before_the_event_is_over(desk):
+    store_logs(desk.venue / "manager", *desk.event.logs)
+    desk.import_rows(f"Ann,{IBAN}")
+    assert "SEPA transfers 1 EUR 37.00" in desk.run("run")
+    refusal = desk.run("run", "--sign", code=2)
+    assert all(cause in refusal for cause in ("no settlement service", "has not ended", "Entrance, Forest bar"))
+    assert desk.json("list")["runs"] == []
+
+
+@pytest.mark.full
+def test_competing_claims_are_held_until_one_is_chosen_and_can_be_erased_everywhere(ended):
+    event = ended.event.open_page()
+    Guest(event).claim(OTHER_IBAN, "A Thief")
+    with serving(event.server) as page:
+        assert "Fetched 1 new claim" in ended.run("fetch", "--page", page)
+        assert "Competing claims: 1" in ended.import_rows(f"Jörg Müßig,{IBAN}")
+        assert "Imported 0 new claims" in ended.import_rows(f"Jörg Müßig,{IBAN}")
+        plan = ended.json("run", "--sign", "--page", page)
+        assert (plan["run"], plan["held_back"][0]["reasons"]) == (None, ["competing_claims"])
+        assert IBAN[4:8] + " " not in ended.run("claims") and "DE89 3704" in ended.run("claims", "--show-accounts")
+        ended.run("choose", ended.claims()["3000"]["claim"][:8], "--page", page)
+        assert "the guest page has 0" in ended.run("fetch", "--page", page)
+        assert ended.json("run", "--sign")["total_minor"] == 37_00
+        assert "Export or cancel the run first" in ended.run("erase", ended.number, "--page", page, code=2)
+    assert "--no-page" in ended.run("erase", "--all", "--page", page, code=2)
+    ended.export()
+    (file,) = ended.venue.with_name("bank").iterdir()
+    assert b"Joerg Muessig" in file.read_bytes() and file.stat().st_mode & 0o077 == 0
+    assert not any(IBAN.encode() in path.read_bytes() for path in ended.venue.rglob("*") if path.is_file())
+    assert "Erased 0 claims" in ended.run("erase", "--paid-before=2020-01-01")
+    claim_id = bytes.fromhex(ended.claims()["3000"]["claim"])
+    assert "Erased 2 claims" in ended.run("erase", "--paid-before=2999-01-01")
+    assert "Erased 0 claims" in ended.run("erase", ended.number)
+    assert not any(claim_id in path.read_bytes() for path in ended.venue.glob("claims.db*"))
+    assert "lacks the bank details" in ended.export(code=2)
+
+
+def test_a_released_run_has_one_file_and_a_returned_claim_is_not_paid_again(ended):
+    ended.import_rows(f"Ann,{IBAN}")
+    run = ended.json("run", "--sign")["run"]
+    (payout,) = ended.json("list", run)["payouts"]
+    assert "has not been exported" in ended.run("returned", payout["payment_id"], code=2)
+    assert "in the past" in ended.export("--date=2020-01-01", code=2)
+    assert "Submit each file to your bank once" in ended.export("--date=2999-01-01")
+    assert "exported before" in ended.export()
+    assert "Leave out --date" in ended.export("--date=2999-01-02", code=2)
+    assert "Give the same values again" in ended.export(f"--iban={OTHER_IBAN}", code=2)
+    assert "--not-submitted" in ended.run("cancel", run, code=2)
+    for outcome in ("is recorded as returned", "was already recorded"):
+        assert outcome in ended.run("returned", payout["payment_id"].upper())
+    assert "the bank has executed the run" in ended.run("cancel", run, "--not-submitted", code=2)
+    assert "Not paid again" in ended.import_rows(f"Ann,{IBAN}")
+    assert "its transfer was returned" in ended.run("choose", payout["claim"], code=2)
+    assert ended.json("run")["payments"] == []
+    ended.import_rows(f"Ann,{IBAN},2")
+    assert ended.json("run")["total_minor"] == 37_00
+
+
+@pytest.mark.full
+def test_cancelling_keeps_the_claim_and_a_claim_rejected_after_signing_is_left_out(ended):
+    ended.import_rows(f"Ann,{IBAN}")
+    first = ended.json("run", "--sign")["run"]
+    ended.export()
+    ended.run("cancel", first, "--not-submitted")
+    assert "must not be submitted" in ended.export(first, code=2)
+    ended.json("run", "--sign")
+    ended.run("reject", ended.claims()["3000"]["claim"])
+    assert "Left out and cancelled: 1 wristband, EUR 37.00" in ended.export()
+    assert ended.run("list").count("cancelled 1 EUR 37.00") == 2
+
+
+def test_a_claim_that_competes_with_a_signed_one_stops_its_export(ended):
+    ended.import_rows(f"A Thief,{OTHER_IBAN}")
+    ended.json("run", "--sign")
+    ended.import_rows(f"Ann,{IBAN}")
+    assert "competing, signed" in ended.run("claims")
+    assert "EUR 37.00 There are competing claims" in ended.export()
+    assert list(ended.venue.with_name("bank").iterdir()) == []
+
+
+def test_importing_a_claim_for_a_balance_that_went_to_another_warns(ended):
+    ended.import_rows(f"A Thief,{OTHER_IBAN}")
+    ended.json("run", "--sign")
+    ended.export()
+    assert f"already paid out for another claim, and not paid again: {ended.number}" in ended.import_rows(f"Ann,{IBAN}")
+
+
+def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk):
+    event = desk.event
+    Wristband(event.venue, 2).reissue(event.till, event.band, 32_00)
+    desk.receive_logs()
+    desk.import_rows(f"A Finder,{IBAN}")
+    (held,) = desk.json("run")["held_back"]
+    assert (held["amount_minor"], held["reasons"]) == (5_00, ["replaced_wristband"])
+    desk.run("choose", desk.claims()["3000"]["claim"])
+    assert desk.json("run")["total_minor"] == 5_00
+
+
+@pytest.mark.full
+def test_a_restored_office_learns_from_the_page_which_claims_were_rejected(ended):
+    event, store = ended.event.open_page(), ended.venue / "claims.db"
+    Guest(event).claim(OTHER_IBAN, "A Thief")
+    with serving(event.server) as page:
+        ended.run("fetch", "--page", page)
+        backup, claim = store.read_bytes(), ended.claims()["2606"]["claim"]
+        ended.run("reject", claim, "--page", page)
+        store.write_bytes(backup)
+        assert ended.json("run")["total_minor"] == 37_00, "the backup predates the rejection"
+        assert ended.json("run", "--page", page)["payments"] == []
+        ended.run("choose", claim, "--page", page)
+        assert ended.json("run", "--page", page)["total_minor"] == 37_00, "a rejection can still be undone"
+
+
+@pytest.mark.full
+def test_claims_that_the_page_has_merely_lost_are_still_paid(ended):
+    event = ended.event.open_page()
+    Guest(event).claim()
+    with serving(event.server) as page:
+        ended.run("fetch", "--page", page)
+        with closing(sqlite3.connect(event.directory / "page/claims.db")) as db, db:
+            db.execute("DELETE FROM claim")
+        assert ended.json("run", "--page", page)["total_minor"] == 37_00
+
+
+def test_a_cutoff_must_cover_exported_payouts_unless_they_are_put_in_doubt(desk):
+    event = desk.event
+    claim = SimpleNamespace(id=bytes(16), wristband=event.band.card, payee=IBAN)
+    left_out = SimpleNamespace(id=bytes(16), wristband=event.issue(2, 9_00).card, payee=IBAN)
+    event.reverse(event.pay(left_out, 9_00), ReversalReason.CANCELLED)
+    event.release(event.pay(claim, 37_00))
+    desk.receive_logs()
+    desk.import_rows(f"Ann,{IBAN}")
+
+    def revoke(*options):
+        return CliRunner().invoke(main, ["venue", "revoke", "Manager", "--cut=none", f"--venue={desk.venue}", *options])
+
+    for options in ((), ("--dry-run",)):
+        refused = revoke(*options)
+        assert refused.exit_code == 2 and "excludes exported bank payouts (run 00000000)" in refused.output
+    assert revoke("--exclude-payouts").exit_code == 0
+    assert desk.json("run")["held_back"][0]["reasons"] == ["payout_in_doubt"]
+    assert "Confirmed" in desk.run("confirm", "00000000")
+    assert desk.json("run")["nothing_due"] == 1
+    assert {payout["state"] for payout in desk.json("list", "00000000")["payouts"]} == {"released", "cancelled"}
+
+
+def test_more_entries_than_fit_one_batch_are_appended(desk):
+    entries = [(1000, b"")] * 600 + [(1000, bytes(30_000))] * 10
+    DirectoryOffice(desk.venue, lambda: None, dict).append(entries)
+    assert max(head.seq for heads in desk.ledger_heads().values() for head in heads) == len(entries)

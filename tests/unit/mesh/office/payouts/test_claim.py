@@ -1,0 +1,80 @@
+"""Sealed claims and the checks on bank details."""
+
+from dataclasses import replace
+
+import pytest
+
+from mesh.limits import PAYEE_ADDRESS_CHARS_MAX, PAYEE_NAME_CHARS_MAX, SEALED_CLAIM_BYTES_MAX
+from mesh.office.payouts.claim import BadClaim, Claim, ClaimKey, seal_claim, without_corrected
+from mesh.office.payouts.payee import BadPayee, Payee, make_payee
+
+IBAN = "DE89370400440532013000"
+KEY = ClaimKey(bytes(32))
+CLAIM = Claim(b"a" * 16, b"w" * 8, 1000, make_payee("Jörg Müßig", IBAN))
+LONGEST = make_payee("𠮷" * PAYEE_NAME_CHARS_MAX, "1" * 34, "BOFAUS3NXXX", "𠮷" * PAYEE_ADDRESS_CHARS_MAX)
+
+
+@pytest.mark.parametrize("payee", [CLAIM.payee, None, LONGEST])
+def test_only_the_office_opens_a_claim(payee):
+    claim = replace(CLAIM, payee=payee, corrects=b"b" * 16, contested=True)
+    sealed = seal_claim(claim, KEY.public_key, b"s" * 32)
+    assert ClaimKey(bytes(32)).open(sealed) == claim
+    assert len(sealed) <= SEALED_CLAIM_BYTES_MAX
+    assert IBAN.encode() not in sealed
+    assert IBAN not in repr(claim)
+    with pytest.raises(BadClaim, match="another event"):
+        ClaimKey(b"x" * 32).open(sealed)
+
+
+@pytest.mark.parametrize(
+    "change", [{"id": b"a"}, {"wristband": b""}, {"time_ms": -1}, {"corrects": b""}, {"payee": Payee("A", "DE00")}]
+)
+def test_office_does_not_trust_the_page_to_validate(change):
+    with pytest.raises(BadClaim):
+        KEY.open(seal_claim(replace(CLAIM, **change), KEY.public_key, b"s" * 32))
+
+
+def test_truncated_claim():
+    with pytest.raises(BadClaim):
+        KEY.open(b"short")
+
+
+def test_correction_replaces_only_its_original():
+    rival = replace(CLAIM, id=b"r" * 16, time_ms=1500)
+    second = replace(CLAIM, id=b"c" * 16, time_ms=3000, corrects=CLAIM.id)
+    elsewhere = replace(second, id=b"e" * 16, wristband=b"v" * 8, time_ms=4000)
+    assert without_corrected([elsewhere, second, rival, CLAIM]) == [rival, second, elsewhere]
+
+
+def test_details_are_normalised():
+    payee = make_payee(" Jo\u0308rg\n Müßig\u202e", "iban de89\u00a03704-0044 0532 0130 00", "COBADEFF", "Berlin")
+    assert payee == Payee("Jörg Müßig", IBAN)
+    assert (payee.is_sepa, payee.country) == (True, "DE")
+
+
+@pytest.mark.parametrize(
+    ("account", "bic", "country"),
+    [("TR33 0006 1005 1978 6457 8413 26", "tgbatris", "TR"), ("1-234", "BOFAUS3N", "US")],
+)
+def test_account_outside_sepa(account, bic, country):
+    payee = make_payee("A. Guest", account, bic, "1 Main Street")
+    assert (payee.is_sepa, payee.country) == (False, country)
+
+
+@pytest.mark.parametrize(
+    ("details", "field"),
+    [
+        (("", IBAN), "name"),
+        (("a" * 71, IBAN), "name"),
+        (("A", IBAN[:-1] + "1"), "account"),
+        (("A", IBAN[:-1]), "account"),
+        (("A", IBAN[:-1] + "1", "BOFAUS3N", "Street"), "account"),
+        (("A", "0532013000", "COBADEFF", "Street"), "account"),
+        (("A", "TR330006100519786457841326"), "bic"),
+        (("A", "12345", "BOFAUS3N"), "address"),
+    ],
+)
+def test_bad_details_name_the_field(details, field):
+    with pytest.raises(BadPayee) as raised:
+        make_payee(*details)
+    assert raised.value.field == field

@@ -1,0 +1,74 @@
+import pytest
+
+from mesh.office.payouts.claim_import import BadClaimList, WristbandIndex, read_claims
+from mesh.office.payouts.commitments import Commitments
+from mesh.office.payouts.payee import Payee
+
+IBAN = "DE89370400440532013000"
+ANN, TWIN, OTHER_TWIN = map(bytes.fromhex, ("3f9a77c200000001", "aaaabbbb00000001", "aaaabbbb00000002"))
+CLEAN = f"wristband,account holder,iban\n3f9a-77c2,Jörg Müßig,{IBAN}\n"
+
+
+def read(text, encoding="utf-8", time_ms=1, seed=bytes(32)):
+    return read_claims(text.encode(encoding), WristbandIndex((ANN, TWIN, OTHER_TWIN)), Commitments(seed), time_ms)
+
+
+@pytest.mark.parametrize(
+    ("text", "encoding"),
+    [
+        (
+            f"Rückzahlungen\r\n\r\nArmband-Nr.;Vorname;Name;IBAN;\r\n3F9A 77C2;Jörg;Müßig;{IBAN.lower()};\r\n;;;\r\n",
+            "cp1252",
+        ),
+        ("IBAN\tTitulaire du compte\tN° de bracelet\nDE89 3704 0044 0532 0130 00\t Jörg  Müßig\t3f9a77c2\n", "utf-16"),
+        (
+            f"Date,Name,Account holder,Wristband number,IBAN,BIC\n1/2,Kid,Jörg Müßig,{ANN.hex()},{IBAN},COBADEFF",
+            "utf-8",
+        ),
+        (f"First name|Last name|Wristband|Bank account\nJörg|Müßig|3f9a\u201377c2|{IBAN}\nTotal|1||", "utf-8-sig"),
+        (CLEAN + CLEAN, "utf-8"),
+    ],
+)
+def test_an_ordinary_file_gives_the_same_claim_as_a_clean_one(text, encoding):
+    (clean,), (claim,) = read(CLEAN), read(text, encoding, time_ms=2)
+    assert (claim.id, claim.wristband, claim.payee) == (clean.id, ANN, Payee("Jörg Müßig", IBAN))
+
+
+def test_the_id_depends_on_the_attempt_and_on_the_root_key():
+    first, second = read(f"wristband,name,iban,attempt\n3f9a-77c2,Jörg Müßig,{IBAN},\n3f9a-77c2,Jörg Müßig,{IBAN},2")
+    assert first.id == read(CLEAN)[0].id and len({first.id, second.id, read(CLEAN, seed=b"x" * 32)[0].id}) == 3
+
+
+def test_donations_and_accounts_outside_sepa():
+    donation, foreign = read(
+        f"wristband;name;iban;swift;address;donate\n3f9a-77c2;;;;;Yes\n{TWIN.hex()};Deb;000123456;CHASUS33;1 Main St;no"
+    )
+    assert (donation.payee, foreign.payee) == (None, Payee("Deb", "000123456", "CHASUS33", "1 Main St"))
+
+
+def test_every_bad_row_is_reported_by_line_without_its_bank_details():
+    rows = {
+        f"3f9a-77c2,Ann,{IBAN[:-1]}1,": "the IBAN is not valid",
+        f"aaaa-bbbb,Ann,{IBAN},": "several wristbands have the number aaaa-bbbb: enter the guest's in full",
+        f"0000-0000,Ann,{IBAN},": "wristband '0000-0000' is unknown",
+        f"{IBAN},Ann,3f9a-77c2,": "a wristband number",
+        f"1.2E+45,Ann,{IBAN},": "a wristband number",
+        f"3f9a-77c2,,{IBAN},": "the account holder's name is required",
+        "3f9a-77c2,Ann,TR330006100519786457841326,": "an account outside SEPA needs its bank's BIC",
+        "3f9a-77c2,Ann,,": "the IBAN is missing",
+        f"3f9a-77c2,Ann,{IBAN},yes": "the row has both a donation and an account",
+        "3f9a-77c2,,,5.00": "'donation' must be yes, no or empty",
+        f"3f9a-77c2,Lee, Ann,{IBAN},no": "expected 4 cells",
+    }
+    with pytest.raises(BadClaimList) as error:
+        read("\n".join(["wristband,name,iban,donation", *rows]))
+    assert all(f"line {line}: {cause}" in str(error.value) for line, cause in enumerate(rows.values(), 2)), error.value
+    assert IBAN[4:-1] not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"), [("wristband,name\n3f9a-77c2,Ann", "'iban'"), ("wristband,iban", "no claims")]
+)
+def test_a_list_without_accounts_is_refused(text, cause):
+    with pytest.raises(BadClaimList, match=cause):
+        read(text)
