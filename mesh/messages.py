@@ -68,6 +68,11 @@ def substitute(text: str, variants: Mapping[str, Message]) -> str:
     return text
 
 
+def parts_of(text: str) -> list[str]:
+    """Return the pieces from which the functions here have combined `text`, in the wording for pages."""
+    return [piece for part in text.parts for piece in parts_of(part)] if isinstance(text, _Composite) else [text]
+
+
 def message_of(error: BaseException) -> str:
     """Return `str(error)`, still translatable if the error was raised with a message and nothing was redacted."""
     text = str(error)

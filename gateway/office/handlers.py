@@ -9,14 +9,15 @@ from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
+from gateway.office.buttons import with_buttons
 from gateway.office.form_data import FormData
 from gateway.office.office import Office
 from gateway.office.progress import Progress
 from gateway.office.replica import Replica
-from gateway.office.wording import reword
 from mesh.errors import LocalError
 from mesh.formatting.labels import format_time
 from mesh.limits import WORKBOOK_BYTES_MAX
+from mesh.messages import capitalise, with_full_stop
 from mesh.spreadsheets.workbook import is_workbook
 from mesh.web.templates import render_template
 
@@ -158,6 +159,7 @@ def render(office: Office, template: str, context: Mapping[str, object]) -> str:
         "config": config,
         "money": None if config is None else config.currency.format,
         "clock": partial(format_time, pattern="%Y-%m-%d %H:%M", zone=None),
-        "reword": reword,
+        "with_buttons": with_buttons,
+        "sentence": lambda text: capitalise(text if text.endswith("?") else with_full_stop(text)),
     }
     return render_template(__package__, template, **{**shared, **context})

@@ -6,7 +6,7 @@ import traceback
 from dataclasses import dataclass
 
 from mesh.errors import TapmeshError
-from mesh.shell.identity.authority import AuthorityRestored
+from mesh.messages import message_of
 from mesh.shell.system.output import log_to_stderr
 
 
@@ -29,9 +29,7 @@ def first_error(error: BaseException) -> BaseException:
 def describe_failure(failure: BaseException) -> str:
     """Return the message for a page. A bug is also logged, with its traceback."""
     error = first_error(failure)
-    if isinstance(error, AuthorityRestored):  # Its own message gives commands.
-        return "this event was restored or moved, and must sync with a device first. Nothing was changed"
     if isinstance(error, TapmeshError | OSError):
-        return str(error)
+        return message_of(error)
     log_to_stderr("".join(traceback.format_exception(failure)))
     return f"internal error ({type(error).__name__}); see the output of 'tapmesh office'"

@@ -12,6 +12,10 @@ from typing import TypeAlias
 class Markup:
     source: str
 
+    def __html__(self) -> str:
+        """Tell Jinja2 that this is already escaped."""
+        return self.source
+
 
 Content: TypeAlias = "Markup | str | None | Iterable[Content]"
 

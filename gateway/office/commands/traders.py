@@ -27,8 +27,7 @@ from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
 from mesh.limits import NIGHTS_MAX
-from mesh.office.traders import actions, drafts
-from mesh.office.traders import text as text
+from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.evidence import check_documents, verify_evidence

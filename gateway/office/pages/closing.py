@@ -12,7 +12,6 @@ import trio
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
-from gateway.office.pages.overview import render_remedy
 from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
 from mesh.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
@@ -29,7 +28,6 @@ from mesh.shell.service.notice_text import unix_ms
 from mesh.views.night.assemble import night_report
 from mesh.views.night.nights import find_nights
 from mesh.views.night.report import Severity
-from mesh.web.markup import render
 
 _Result = TypeVar("_Result")
 _ARCHIVES: Final = "archives"
@@ -67,7 +65,6 @@ def closing(visit: Visit) -> Page:
             last_night=views.closes.last_night(),
             archives=list_exports(visit.venue, _ARCHIVES),
             archived=archived_figures(visit.venue / MANAGER_DIRECTORY),
-            remedy=lambda text: render(render_remedy(text)),
             state_labels=STATE_LABELS,
             place_labels=PLACE_LABELS,
         )

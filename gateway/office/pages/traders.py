@@ -16,8 +16,7 @@ from gateway.office.pages.payouts import parse_day, today
 from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
 from mesh.office.payouts.planning import event_config
-from mesh.office.traders import actions, drafts
-from mesh.office.traders import text as text
+from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.figures import amount_due

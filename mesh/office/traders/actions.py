@@ -8,8 +8,7 @@ from datetime import date
 from typing import Any, Final
 
 from mesh.entries.trader import Assignment, Payment
-from mesh.office.traders import drafts
-from mesh.office.traders import text as text
+from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader
 from mesh.office.traders.office import TraderOffice
 from mesh.views.reports.labels import register_labels

@@ -6,9 +6,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.remedies import Revoke, advise
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.division import OPEN_STATES, DeviceProgress
-from mesh.views.night.remedies import LOAD_REVOKED, Remedies
+from mesh.views.night.remedies import LOAD_REVOKED, Remedies, at_office
 from mesh.views.night.report import DeviceMoney, DeviceState, Presence, Problem, SellingDevice, Severity
 from mesh.views.night.wording import Wording
 
@@ -59,7 +60,7 @@ class BarDescription:
             case DeviceState.RETIRED:
                 text = f"{self._name} is retired, but has not closed night {self.night}{self._at_least}."
                 write_off = self.remedies.write_off([part.device], None)
-                remedy = f"If it still works, start it and close the night. Otherwise {write_off}"
+                remedy = advise("If it still works, start it and close the night. Otherwise ", write_off)
                 return self._blocking("retired", text, remedy)
             case DeviceState.SILENT if not self.awaits_courier:
                 return self._silent()
@@ -78,9 +79,9 @@ class BarDescription:
         if (problem := self.problem()) is not None and (self.progress.is_complete or problem.code != "written_off"):
             return problem.remedy
         if self.progress.state is DeviceState.NOT_OPENED:
-            return f"Start it and close the night. If it is not in use, {self._write_off}"
+            return advise("Start it and close the night. If it is not in use, ", self._write_off)
         if self.awaits_courier:
-            return f"Send a courier there once it has closed. {self._close()}"
+            return advise("Send a courier there once it has closed. ", self._close())
         if self.progress.state in OPEN_STATES:
             return self._close()
         return SETTLE if self.progress.unsettled_entries else None
@@ -90,9 +91,9 @@ class BarDescription:
         part = self.progress.part
         close_for = self.remedies.close_for(part.device, self.night)
         if part.current_night > self.night:
-            return f"Closing its current night will close this one too. To do that now, {close_for}"
+            return advise("Closing its current night will close this one too. To do that now, ", close_for)
         if not part.numbers_nights:
-            return f"It runs an older version. When it has stopped selling and has synced, {close_for}"
+            return advise("It runs an older version. When it has stopped selling and has synced, ", close_for)
         if part.close is None and part.is_reopened:
             return "When it has stopped selling, close the night there again (type 'close')."
         if 0 < part.current_night < self.night and part.has_opened and not part.spans:
@@ -109,28 +110,30 @@ class BarDescription:
         part, heard_ms = self.progress.part, self.presence.heard_ms
         if heard_ms is None:
             text = f"{self._name} has made no contact yet{self._at_least}.{self._reached}"
-            return self._blocking("silent", text, f"{self._fetch}. If it is unused, {self._write_off}")
+            return self._blocking("silent", text, advise(f"{self._fetch}. If it is unused, ", self._write_off))
         reopened = " It has sold since it closed." if part.is_reopened else ""
         since = self.wording.clock(heard_ms)
         text = f"{self._name} has been silent since {since}{self._at_least}.{reopened}{self._reached}"
         if (due_ms := self.presence.courier_due_ms) is not None and not self.presence.awaits_courier:
             text += f" A courier was due by {self.wording.clock(due_ms)}."
         if not part.numbers_nights or part.current_night > self.night:
-            return self._blocking("silent", text, f"Check its power and its connection. {self._close()}")
-        remedy = f"Check its power, and close the night there. {self._fetch}. If it is lost, {self._write_off}"
+            return self._blocking("silent", text, advise("Check its power and its connection. ", self._close()))
+        remedy = advise(f"Check its power, and close the night there. {self._fetch}. If it is lost, ", self._write_off)
         return self._blocking("silent", text, remedy)
 
     def _lacking(self) -> Problem:
         state, missing = self.progress.state, self.progress.missing_entries
         if missing:
             text = f"{self._name} is {state}, but {_entries(missing)} not synced{self._at_least}.{self._reached}"
-            remedy = f"{self._fetch}. If the entries are lost, {self._write_off}"
+            remedy = advise(f"{self._fetch}. If the entries are lost, ", self._write_off)
             return self._blocking("entries_missing", text, remedy)
         if self.progress.is_forked:
             text = f"{self._name} has closed, but its log has conflicting entries (a fork){self._at_least}."
-            return self._blocking("log_without_end", text, f"Stop any copy of it, and {self._write_off}")
+            return self._blocking("log_without_end", text, advise("Stop any copy of it, and ", self._write_off))
         text = f"{self._name} has closed, but some of its payments appear not to have synced{self._at_least}."
-        remedy = f"Connect it, and close it again if it has sold since. If the entries are lost, {self._write_off}"
+        remedy = advise(
+            "Connect it, and close it again if it has sold since. If the entries are lost, ", self._write_off
+        )
         return self._blocking("entries_missing", text, remedy)
 
     def _written_off(self) -> Problem | None:
@@ -187,7 +190,7 @@ def retired_ledger_problems(views: DeviceViews, remedies: Remedies) -> Iterator[
                 f"The ledger {remedies.label(service)} is retired, but bars still wait for it. Until it is revoked, "
                 "new sales do not count as settled, and offline limits do not renew."
             )
-            remedy = f"Once it has stopped for good, {remedies.revoke(service)}"
+            remedy = advise("Once it has stopped for good, ", at_office(Revoke(service.fingerprint)))
             yield Problem("retired_ledger", Severity.WARNING, service.name, text, remedy)
 
 

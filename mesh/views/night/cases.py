@@ -9,6 +9,7 @@ from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import Transaction
+from mesh.remedies import advise
 from mesh.views.config.document import VenueConfig
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.remedies import Remedies
@@ -110,5 +111,5 @@ def _problem(case: DoubleSpendCase, wording: Wording, remedies: Remedies) -> Pro
         bar = next(branch.taps[0].device for branch in case.branches if not branch.is_reissue)
         text = f"Wristband {number} was replaced, but also used at {bar}: {case.risk.describe(wording.money)}."
     step = "Resolve it at the office" if case.is_replaced else "Send the guest to a till, or resolve it at the office"
-    remedy = f"{step}. For details, {remedies.show_case(number)}"
+    remedy = advise(f"{step}. For details, ", remedies.show_case(number))
     return Problem("open_case", Severity.WARNING, number, text, remedy, at_risk_minor)

@@ -12,6 +12,7 @@ from mesh.core.kinds import SELLING, Lane
 from mesh.core.quota import Quotas, Usage
 from mesh.entries.health import Fault, FaultCode
 from mesh.limits import QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
+from mesh.remedies import Publish, advise
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus, PresenceSection
 from mesh.views.night.report import Problem, Severity
@@ -122,7 +123,8 @@ def _describe(  # noqa: PLR0911  (one for each code)
             return text, "For the cause, run 'tapmesh fiscal status' on the settlement service's machine."
         case FaultCode.KEY_MISSING:
             text = f"{name} lacks a wristband key, so it declines some wristbands."
-            return text, f"Run 'tapmesh venue publish' at the office, then connect {name} or send a courier there."
+            sync = Publish().phrase("Run '{}' at the office", "Sync with the devices")
+            return text, advise(sync, f", then connect {name} or send a courier there.")
         case FaultCode.NFC_READER_LOST:
             text = f"The NFC reader of {name} is disconnected, so it cannot take wristbands. Other payments still work."
             return text, f"Check its cable. {status}"

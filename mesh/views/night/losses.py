@@ -6,7 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from mesh.remedies import ListCases, advise
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.remedies import at_office
 from mesh.views.night.report import Case, Loss, Problem, Severity
 from mesh.views.night.wording import Wording
 from mesh.views.night.wristbands import AttributedLoss
@@ -17,7 +19,7 @@ from mesh.views.wristbands.number import wristband_number
 ITEMS_PER_REASON_MAX: Final = 50
 """The smaller items beyond this number are listed as one, so that the sums stay exact."""
 
-_DECIDE: Final = "A manager must resolve the case. To find it, run at the office: tapmesh cases list"
+_DECIDE: Final = advise("A manager must resolve the case. To find it, ", at_office(ListCases()))
 _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.DOUBLE_SPEND: _DECIDE,
     LossReason.REPLACED_WRISTBAND: "The bar is still paid. Readers decline the old wristband once they have synced.",

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from mesh.remedies import ChangePin, advise
 from mesh.views.lists.staff import cashier_names
 from mesh.views.night.division import Night
 from mesh.views.night.holdings import Holdings
@@ -14,7 +15,9 @@ from mesh.views.night.scope import NightIndex
 from mesh.views.night.wording import Wording
 from mesh.views.wristbands.number import wristband_number
 
-_REMEDY: Final = "Check that a manager approved each one. If not, change the PIN: tapmesh venue edit --reissue-code"
+_REMEDY: Final = advise(
+    "Check that a manager approved each one. If not, change the PIN", ChangePin().phrase(": {}", ".")
+)
 
 
 def reissue_override_problems(

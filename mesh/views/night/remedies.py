@@ -1,14 +1,14 @@
-"""The commands that the night report prints. Each runs as printed, on the machine that it names."""
+"""The remedies of the night report. Each command runs as printed, on the machine that it names."""
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Container, Iterable
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name
+from mesh.remedies import CloseFor, Remedy, ShowCase, ShowNight, WriteOff
 
 LOAD_REVOKED: Final = "load its directory at the office with 'tapmesh device load', and move its cutoff"
 
@@ -32,30 +32,22 @@ class Remedies:
 
     def write_off(self, devices: Iterable[DeviceCertificate], night: int | None) -> str:
         """Without a night, the devices are written off for good."""
-        return _at_office("night", "write-off", *map(self._argument, devices), *_night_option(night))
+        remedy = WriteOff(*map(self._argument, devices), night=night)
+        return at_office(remedy, "write them off" if len(remedy.subjects) > 1 else None)
 
     def close_for(self, device: DeviceCertificate, night: int) -> str:
-        return _at_office("night", "close-for", self._argument(device), *_night_option(night))
-
-    def end_event(self, night: int) -> str:
-        return _at_office("night", "end-event", *_night_option(night))
-
-    def revoke(self, device: DeviceCertificate) -> str:
-        return _at_office("venue", "revoke", device.fingerprint)
-
-    def publish(self) -> str:
-        return _at_office("venue", "publish")
+        return at_office(CloseFor(self._argument(device), night=night))
 
     def show(self, night: int) -> str:
-        return self._at_observer("night", *_night_option(night)) or f"read the report of night {night}"
+        remedy, words = ShowNight(night=night), f"read the report of night {night}"
+        return self._at_observer(remedy, words) or remedy.phrase(words, f"{words}.")
 
     def show_case(self, wristband: str) -> str:
-        return self._at_observer("cases", "show", wristband) or _at_office("cases", "show", wristband)
+        return self._at_observer(ShowCase(wristband), ShowCase.action) or at_office(ShowCase(wristband))
 
-    def _at_observer(self, *words: str) -> str:
+    def _at_observer(self, remedy: Remedy, page: str) -> str:
         """The observer is named, because a dashboard is read on other machines."""
-        command = shlex.join(["tapmesh", *words, "--dir", self._directory])
-        return f"run on {self._observer}: {command}" if self._directory else ""
+        return self._directory and remedy.phrase(f"run on {self._observer}: {{}}", f"{page}.", dir=self._directory)
 
     def _argument(self, device: DeviceCertificate) -> str:
         """Return the fingerprint if a replacement may have taken the name, or if that would not survive copying."""
@@ -68,9 +60,6 @@ class Remedies:
         return self._names[folded_name(device.name)] > 1
 
 
-def _night_option(night: int | None) -> tuple[str, ...]:
-    return () if night is None else ("--night", str(night))
-
-
-def _at_office(*words: str) -> str:
-    return f"run at the office: {shlex.join(['tapmesh', *words])}"
+def at_office(remedy: Remedy, page: str | None = None) -> str:
+    """Return the end of a sentence that recommends `remedy`."""
+    return remedy.phrase("run at the office: {}", f"{page or remedy.action}.")

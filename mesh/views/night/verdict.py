@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.remedies import EndEvent, Enrol, Publish, advise
 from mesh.views.night.bars import SETTLE
 from mesh.views.night.division import DeviceProgress, NightProgress
-from mesh.views.night.remedies import Remedies
+from mesh.views.night.remedies import Remedies, at_office
 from mesh.views.night.report import DeviceState, Problem, Severity
 from mesh.views.night.wording import Wording
 
@@ -46,9 +47,10 @@ class Verdict:
     def problems(self, wording: Wording, remedies: Remedies) -> Iterator[Problem]:
         if not self.progress.devices:
             text = "This device has no record of any reader or till."
-            yield Problem("no_bars", Severity.BLOCKING, "", text, f"Enrol them, and {remedies.publish()}")
+            remedy = Enrol().phrase(f"Enrol them, and {at_office(Publish())}", "Enrol them.")
+            yield Problem("no_bars", Severity.BLOCKING, "", text, remedy)
         for number in (one.night.number for one in self.earlier if not one.is_complete):
-            text, remedy = f"Night {number} is still incomplete.", f"To see why, {remedies.show(number)}"
+            text, remedy = f"Night {number} is still incomplete.", advise("To see why, ", remedies.show(number))
             yield Problem("earlier_night", Severity.BLOCKING, f"night {number}", text, remedy)
         if self._is_deciding:
             text = "A manager's decision or revocation has not reached the ledger."
@@ -67,7 +69,9 @@ class Verdict:
             is_in, subject = all(device.is_complete for device in one.devices), _names(one.devices, remedies)
             text = f"{subject} recorded corrections after the event{'' if is_in else ', and some are not settled'}."
             severity = Severity.WARNING if is_in else Severity.BLOCKING
-            yield Problem("corrections", severity, subject, text, f"To see them, {remedies.show(one.night.number)}")
+            yield Problem(
+                "corrections", severity, subject, text, advise("To see them, ", remedies.show(one.night.number))
+            )
 
     def _not_opened(self, remedies: Remedies) -> Iterator[Problem]:
         """Late business at one bar begins a night, for which the others may have been packed away."""
@@ -76,11 +80,11 @@ class Verdict:
             subject, verb = _names(unopened, remedies), "has" if len(unopened) == 1 else "have"
             text = f"{subject} closed night {number - 1}, and {verb} not reported opening night {number}."
             write_off = remedies.write_off((one.part.device for one in unopened), number)
-            remedy = f"Start each bar that is in use, and close the night there. For the others, {write_off}"
+            remedy = advise("Start each bar that is in use, and close the night there. For the others, ", write_off)
             yield Problem("not_opened", Severity.BLOCKING, subject, text, remedy)
             if 2 * len(unopened) >= len(self.progress.devices):
                 text = f"Night {number} may have been started by a late sale or payout."
-                remedy = f"If the event ended with night {number - 1}, {remedies.end_event(number - 1)}"
+                remedy = advise(f"If the event ended with night {number - 1}, ", at_office(EndEvent(night=number - 1)))
                 yield Problem("late_business", Severity.WARNING, f"night {number}", text, remedy)
 
     def _later_sales(self, remedies: Remedies) -> Iterator[Problem]:
@@ -88,7 +92,7 @@ class Verdict:
         later = [one for one in self.progress.devices if one.part.has_later_sales and not one.part.is_reopened]
         if later and not self.later:
             subject = _names(later, remedies)
-            text, remedy = f"{subject} also sold after this night.", f"To see that, {remedies.show(following)}"
+            text, remedy = f"{subject} also sold after this night.", advise("To see that, ", remedies.show(following))
             yield Problem("later_sales", Severity.WARNING, subject, text, remedy)
 
     def _closes_apart(self, wording: Wording, remedies: Remedies) -> Iterator[Problem]:

@@ -9,12 +9,9 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.office.pages.overview import render_remedy
 from mesh.cli import main
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue
-from mesh.views.night.remedies import Remedies
-from mesh.web.markup import render
 from tests.support.office import running_office
 
 
@@ -61,7 +58,8 @@ def test_new_event_insists_on_a_backup_that_restores(tmp_path):
     with running_office(tmp_path / "restored/event") as browser:
         assert "restored from a backup or moved" in browser.get("/sales").text
         refused = browser.submit(browser.get("/devices"), "/devices/add", name="Bar A")
-        assert "must sync with a device first" in refused.text and "tapmesh" not in refused.text
+        assert "Sync with a device first" in refused.text and "/lists#bars" in refused.links
+        assert "tapmesh venue" not in refused.text
         assert "restored from a backup" not in browser.submit(refused, "/devices/moved").text
 
 
@@ -162,18 +160,3 @@ def test_retiring_a_ledger_warns_that_it_must_be_revoked(browser, venue):
     assert "do not count as settled until you run: tapmesh venue revoke" in " ".join(
         tapmesh(venue, "venue", "retire", "Ledger").split()
     )
-
-
-@pytest.mark.parametrize(
-    ("remedy", "address"),
-    [
-        (Remedies(()).show_case("3f9a-77c2"), "/cases/show?case=3f9a-77c2"),
-        (Remedies((), observer="manager", directory="/a b").show(2), "/closing?night=2"),
-        ("run at the office: tapmesh venue revoke 3f9a-77c2", "/devices/remove?device=3f9a-77c2"),
-        (Remedies(()).end_event(2), "/closing?night=2"),
-        ("run at the office: tapmesh night write-off 'A&B' C --night 1", "/closing?night=1&amp;device=A%26B"),
-    ],
-)
-def test_remedy_has_a_button_in_place_of_its_command(remedy, address):
-    html = render(render_remedy(f"If so, {remedy}"))
-    assert f'href="{address}"' in html and "tapmesh" not in html

@@ -1,0 +1,58 @@
+"""Messages on pages: their page wording, and a button for each remedy that they carry (:mod:`mesh.remedies`)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+from urllib.parse import quote_plus
+
+from gateway.office.wording import reword
+from mesh import messages, remedies
+from mesh.web.markup import Markup, render, tag
+
+
+class Button(NamedTuple):
+    """A link to the page with a remedy's form. It changes nothing by itself."""
+
+    label: str
+    page: str
+    subject_page: str = ""
+    """The start of the address for a remedy with one subject."""
+
+
+BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
+    remedies.Publish: Button("Sync with all devices", "/lists#bars"),
+    remedies.ShowDevices: Button("Open the devices", "/devices"),
+    remedies.Enrol: Button("Add a device", "/devices"),
+    remedies.Revoke: Button("Revoke", "/devices#enrolled", "/devices/remove?device="),
+    remedies.Retire: Button("Retire", "/devices#enrolled", "/devices/remove?device="),
+    remedies.ConfirmMove: Button("Confirm the move", "/devices"),
+    remedies.PublishPrices: Button("Upload a price list", "/lists"),
+    remedies.DeliverStock: Button("Record a delivery", "/lists"),
+    remedies.ChangeLimits: Button("Change the limits", "/settings"),
+    remedies.ChangePin: Button("Change the PIN", "/settings#reissue"),
+    remedies.UseNewestRules: Button("Open the settings", "/settings"),
+    remedies.TurnKeysOn: Button("Wristband keys", "/settings#keys"),
+    remedies.RotateKey: Button("Wristband keys", "/settings#keys"),
+    remedies.ListCases: Button("Open the cases", "/cases"),
+    remedies.ShowCase: Button("Open the case", "/cases", "/cases/show?case="),
+    remedies.ShowWristband: Button("Open the wristband", "/wristbands", "/wristbands?number="),
+    remedies.ShowNight: Button("Open the night", "/closing"),
+    remedies.WriteOff: Button("Write off", "/closing", "/closing?device="),
+    remedies.CloseFor: Button("Close the night for it", "/closing", "/closing?device="),
+    remedies.EndEvent: Button("End the event", "/closing"),
+}
+
+
+def with_buttons(message: str) -> Markup:
+    buttons = dict.fromkeys(map(_render_button, remedies.remedies_in(message)))
+    return Markup(render([reword(messages.render(message, {})), *((" ", button) for button in buttons)]))
+
+
+def _render_button(remedy: remedies.Remedy) -> Markup:
+    label, address, subject_page = BUTTONS[type(remedy)]
+    if subject_page and len(remedy.subjects) == 1:
+        address = subject_page + quote_plus(remedy.subjects[0])
+    if remedy.night is not None:
+        address += f"{'&' if '?' in address else '?'}night={remedy.night}"
+    return tag("a.button.remedy-button", label, href=address)
