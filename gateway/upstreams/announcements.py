@@ -7,7 +7,6 @@ cannot replace or withdraw a true one.
 from __future__ import annotations
 
 import secrets
-import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
@@ -115,10 +114,9 @@ def _announced_addresses(venue_id: bytes, records: Sequence[DNSRecord]) -> Itera
     ports = {service.server: service.port for service in services if service.name.startswith(prefix) and service.port}
     hosts = [one for one in records if isinstance(one, DNSAddress) and one.name in ports]
     for host in hosts[:PEER_ADDRESSES_MAX]:
-        with suppress(ValueError, OSError):
+        with suppress(ValueError):
             ip = ip_address(host.address)
-            # The address is saved, and an interface's name outlasts its index.
-            scope = f"%{socket.if_indextoname(host.scope_id or 0)}" if ip.version == 6 and ip.is_link_local else ""
+            scope = f"%{host.scope_id or 0}" if ip.version == 6 and ip.is_link_local else ""
             yield SettlementAddress(f"{ip}{scope}", ports[host.name])
 
 

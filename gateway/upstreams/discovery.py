@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
@@ -55,8 +56,9 @@ async def discover_ledgers(
         if serial is not None and not is_revoked(serial):
             await on_verified(address, serial)
 
-    def on_announced(address: SettlementAddress) -> None:
-        if address not in probing and not is_known(address):
+    def on_announced(hint: SettlementAddress) -> None:
+        address = with_interface_name(hint)
+        if address is not None and address not in probing and not is_known(address):
             probing.add(address)
             nursery.start_soon(probe, address)
 
@@ -66,6 +68,17 @@ async def discover_ledgers(
             for address in get_saved():
                 on_announced(address)
             await trio.sleep(PROBE_PAUSE_S)
+
+
+def with_interface_name(address: SettlementAddress) -> SettlementAddress | None:
+    """Replace an IPv6 scope's index, which may change at a reboot, by its interface's name. None if that is gone."""
+    host, _, scope = address.host.partition("%")
+    try:
+        return SettlementAddress(f"{host}%{socket.if_indextoname(int(scope))}", address.port)
+    except ValueError:
+        return address
+    except (OSError, OverflowError):
+        return None
 
 
 async def _identify(address: SettlementAddress, context: ssl.SSLContext, root: VenueRoot) -> int | None:

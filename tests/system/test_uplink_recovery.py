@@ -83,4 +83,5 @@ def test_ledger_in_a_gateway_stays_reachable_when_the_address_of_its_interface_e
     laptop.lose_address()
     eventually(lambda: [one["upstream"] for one in live_status(home)["upstreams"]] == ["https://[fe80::1%eth0]:7443"])
     settle_a_sale(bar, home)
+    assert {saved.host for saved in LedgerAddressCache(home).serials} == {laptop.address, "fe80::1%eth0"}
     assert gateway.request("status", "status")["reached"]

@@ -1,8 +1,11 @@
 """The saved addresses of ledgers."""
 
+import socket
+
 import pytest
 
 from gateway.upstreams.address_cache import LEDGER_ADDRESSES_FILE, LEDGER_ADDRESSES_MAX, LedgerAddressCache
+from gateway.upstreams.discovery import with_interface_name
 from gateway.upstreams.settlement import SettlementAddress
 
 
@@ -24,3 +27,11 @@ async def test_newest_addresses_survive_a_restart(tmp_path):
 def test_damaged_file_is_ignored(tmp_path, data):
     (tmp_path / LEDGER_ADDRESSES_FILE).write_bytes(data)
     assert not LedgerAddressCache(tmp_path).serials
+
+
+def test_link_local_address_has_one_spelling():
+    index, name = socket.if_nameindex()[0]
+    named, plain = SettlementAddress(f"fe80::1%{name}", 7443), SettlementAddress("192.0.2.1", 7443)
+    assert with_interface_name(SettlementAddress(f"fe80::1%{index}", 7443)) == with_interface_name(named) == named
+    assert with_interface_name(plain) == plain
+    assert with_interface_name(SettlementAddress("fe80::1%0", 7443)) is None
