@@ -19,6 +19,7 @@ import shlex
 from dataclasses import dataclass
 from typing import ClassVar
 
+from mesh.errors import LocalError
 from mesh.messages import join, parts_of, with_console_text
 
 
@@ -56,6 +57,13 @@ class _PageWording(str):
 def advise(*parts: str | Remedy) -> str:
     """Concatenate text and remedies into one message."""
     return join("", (part.phrase() if isinstance(part, Remedy) else part for part in parts))
+
+
+class Refusal(LocalError):
+    """An error whose message is combined from text and remedies."""
+
+    def __init__(self, *parts: str | Remedy) -> None:
+        super().__init__(advise(*parts))
 
 
 def option(terminal: str, page: str = "") -> str:
@@ -145,3 +153,31 @@ class CloseFor(Remedy):
 
 class EndEvent(Remedy):
     words, action = "night end-event", "end the event"
+
+
+class SetGuestPage(Remedy):
+    words, action = "venue edit --guest-page", "set the guest page's address"
+
+
+class WriteGuestPageSettings(Remedy):
+    words, action = "guest-page settings", "download the guest page's settings"
+
+
+class FetchClaims(Remedy):
+    words, action = "payouts fetch", "fetch the claims"
+
+
+class ListClaims(Remedy):
+    words, action = "payouts claims", "see the claims"
+
+
+class SignRun(Remedy):
+    words, action = "payouts run --sign", "sign a run"
+
+
+class CancelRun(Remedy):
+    words, action = "payouts cancel", "cancel the run"
+
+
+class AssignBars(Remedy):
+    words, action = "traders assign", "assign bars"

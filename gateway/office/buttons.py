@@ -41,6 +41,13 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.WriteOff: Button("Write off", "/closing", "/closing?device="),
     remedies.CloseFor: Button("Close the night for it", "/closing", "/closing?device="),
     remedies.EndEvent: Button("End the event", "/closing"),
+    remedies.SetGuestPage: Button("Open the settings", "/settings"),
+    remedies.WriteGuestPageSettings: Button("Open the settings", "/settings"),
+    remedies.FetchClaims: Button("Collect claims", "/payouts#claims"),
+    remedies.ListClaims: Button("Go to the claims", "/payouts#claims"),
+    remedies.SignRun: Button("Sign a run", "/payouts#sign"),
+    remedies.CancelRun: Button("Go to the runs", "/payouts#runs"),
+    remedies.AssignBars: Button("Assign bars", "/traders#assign"),
 }
 
 
