@@ -12,7 +12,8 @@ from typing import Final
 import click
 
 from mesh.errors import LocalError
-from mesh.limits import WORKBOOK_BYTES_MAX
+from mesh.limits import PRICES_CSV_BYTES_MAX, WORKBOOK_BYTES_MAX
+from mesh.office.list_import import PricePreview
 from mesh.shell.system.files import open_file, read_file
 from mesh.spreadsheets.workbook import is_workbook
 
@@ -31,6 +32,10 @@ def read_list_file(path: Path, *, csv_bytes_max: int, meaning: str) -> bytes:
     with open_file(path, meaning=meaning) as file:
         bytes_max = WORKBOOK_BYTES_MAX if is_workbook(file.read(_SIGNATURE_BYTES)) else csv_bytes_max
     return read_file(path, bytes_max=bytes_max, meaning=meaning)
+
+
+def read_price_file(path: Path) -> bytes:
+    return read_list_file(path, csv_bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +66,13 @@ class ImportDialogue:
             if click.confirm(f"{action} anyway?", err=self.use_stderr):
                 return
         raise NotConfirmed("not confirmed, so nothing was published or changed. Correct the list and try again")
+
+    def review_prices(self, preview: PricePreview, more_advice: Iterable[str] = ()) -> None:
+        """Print the changes and warnings, and have the operator confirm a suspicious list."""
+        review = preview.review
+        self.print_lines([*review.changes, preview.summary, *preview.advice, *more_advice, *review.warnings])
+        if review.warnings and not preview.is_unchanged:
+            self.confirm("Publish this list")
 
     def end_dry_run(self) -> None:
         self.print("Dry run: nothing was published or changed. To go ahead, repeat the command without --dry-run.")

@@ -22,7 +22,6 @@ from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.service.night import open_holdings
 from mesh.shell.service.night_archive import archive_night
-from mesh.shell.service.night_end import end_night
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.views.night.division import Night
 from mesh.views.night.holdings import Holdings
@@ -73,10 +72,9 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
                     allow_incomplete=incomplete,
                     on_progress=on_progress,
                 )
-            night = archived.night
-            echo_lines(_written_lines(archived.path, archived.checked, night))
-            is_published = end_night(path, holdings, archived.report)
-    if not is_published:
+    night = archived.night
+    echo_lines(_written_lines(archived.path, archived.checked, night))
+    if not archived.is_published:
         echo("Readers have not been notified. To move them on to the next night, also run this on a gateway.")
     elif not night.is_corrections:
         echo(f"Readers that are still in night {night.number} will close it and move on when they next sync.")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,16 +15,16 @@ from mesh.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
 from mesh.entries.wristband_record import key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.office.manager import open_manager
-from mesh.office.venue import NoDocument
+from mesh.office.state import OfficeState
 from mesh.shell.devices.device import Device
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, find_device, open_authority
 from mesh.shell.service.cases import open_cases
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.cases import CaseSource, DoubleSpendCase, select_wristband
+from mesh.views.wristbands.cases import BranchTap, DoubleSpendCase, select_wristband
 from mesh.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
-from mesh.views.wristbands.other_hands import select_dispute
+from mesh.views.wristbands.other_hands import list_taps, select_dispute
 from mesh.views.wristbands.reimbursements import preview_decision
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_decision, require_decision_rules
@@ -37,6 +37,8 @@ class RecordedDecision:
     currency: Currency
     outdated_devices: tuple[str, ...]
     """The names of the devices that will ignore the decision until they are updated."""
+    disputed: tuple[BranchTap, ...]
+    """The posted taps that were not the guest's."""
 
     @property
     def after(self) -> DoubleSpendCase:
@@ -57,37 +59,30 @@ class RecordedTopUpCredit:
     outdated_devices: tuple[str, ...]
 
 
-def plan_decision(
-    source: CaseSource,
-    views: DeviceViews,
+async def record_decision(
+    venue: Path,
     name: str,
     action: CaseAction,
     keep: str | None,
     first: str | None = None,
     last: str | None = None,
+    review: Callable[[RecordedDecision], None] = lambda planned: None,
 ) -> RecordedDecision:
-    """Return a decision and its effect, without signing it. :func:`select_dispute` describes the arguments.
+    """Sign a decision, unless it is already in effect. :func:`select_dispute` describes the arguments.
 
     Raises `LocalError` if the case is unknown or the decision is refused.
     """
-    if (config := views.venue.document()) is None:
-        raise NoDocument(f"the office has no readable venue configuration: {views.venue.problem()}")
-    require_decision_rules(config)
-    selection = select_dispute(source, name, keep, first, last)
-    draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
-    outdated = _outdated_devices(views, min(config.rules, RULES_ACCOUNTS))
-    return RecordedDecision(selection.case, draft, config.currency, outdated)
-
-
-async def record_decision(
-    venue: Path, name: str, action: CaseAction, keep: str | None, first: str | None = None, last: str | None = None
-) -> RecordedDecision:
-    """Sign the result of :func:`plan_decision`, unless it is already in effect."""
-    async with _open_deciding_manager(venue) as (device, _):
+    async with _open_deciding_manager(venue) as (device, config):
         with open_cases(venue / MANAGER_DIRECTORY) as source:
-            planned = plan_decision(source, device.views, name, action, keep, first, last)
-        if planned.draft.is_new:
-            await device.append(Lane.CONTROL, planned.draft.decision.kind, planned.draft.decision.encode())
+            selection = select_dispute(source, name, keep, first, last)
+            draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
+            taps = () if action is CaseAction.WRITE_OFF else list_taps(source, selection.case.card)
+        posted = (tap for tap in taps if tap.transaction.is_posted)
+        disputed = tuple(tap for tap in posted if tap.transaction.written in draft.decision.disputed)
+        outdated = _outdated_devices(device.views, min(config.rules, RULES_ACCOUNTS))
+        review(planned := RecordedDecision(selection.case, draft, config.currency, outdated, disputed))
+        if draft.is_new:
+            await device.append(Lane.CONTROL, draft.decision.kind, draft.decision.encode())
         return planned
 
 
@@ -124,9 +119,7 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
 @asynccontextmanager
 async def _open_deciding_manager(venue: Path) -> AsyncIterator[tuple[Device, VenueConfig]]:
     async with open_manager(venue) as device:
-        config = device.venue.document()
-        if config is None:
-            raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
+        config = OfficeState.of(venue, device).config
         require_decision_rules(config)
         if device.certificate.serial in device.trust.revocations:
             raise CannotResolve(f"{device.certificate.name} is revoked, so its decision would have no effect")

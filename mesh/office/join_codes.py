@@ -25,6 +25,10 @@ from mesh.core.device_name import same_device_name
 from mesh.core.join_code import SECRET_BYTES, JoinCode, issue_welcome, secret_digest, welcome_pin, welcome_venue
 from mesh.errors import LocalError
 from mesh.limits import JOIN_SHEET_BYTES_MAX, JOIN_SHEETS_MAX
+from mesh.remedies import (
+    advise,
+    option,
+)
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file
@@ -121,7 +125,8 @@ class JoinOffice:
             ):
                 self._write_sheet([join.JoinSheetLine(record.place, None, None)])
                 return
-        raise NoCode(f"there is no unused code for {name!r}; 'tapmesh venue codes' lists them. Nothing was changed")
+        hint = option("; 'tapmesh venue codes' lists them")
+        raise NoCode(advise(f"there is no unused code for {name!r}", hint, ". Nothing was changed"))
 
     def void_codes(self, name: str) -> None:
         """Void every code for a name. A used code would otherwise become valid again when the name is released."""

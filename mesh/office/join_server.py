@@ -22,6 +22,10 @@ from mesh.core.join_guard import GuardAction, JoinGuard
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.office.join_codes import JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
+from mesh.remedies import (
+    advise,
+    option,
+)
 from mesh.shell.identity.authority import Authority
 from mesh.shell.join.discovery import announce_office
 from mesh.shell.join.stream import ConnectionLost, JoinStream, office_context
@@ -245,7 +249,6 @@ async def _listen(listen: Endpoint, interface: str | None) -> list[trio.SocketLi
     try:
         return await open_dual_stack_listeners(listen.host, listen.port, interface)
     except OSError as error:
-        raise LocalError(
-            f"cannot listen on {listen} ({error.strerror}); no device was enrolled. Another office may be running on "
-            "this machine: stop it, or choose another address with --listen"
-        ) from error
+        problem = f"cannot listen on {listen} ({error.strerror}); no device was enrolled. Another office may be running"
+        other = option("choose another address with --listen", "restart this one with another --join-port")
+        raise LocalError(advise(problem, " on this machine: stop it, or ", other)) from error

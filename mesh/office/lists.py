@@ -26,6 +26,10 @@ from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX
 from mesh.office.manager import open_manager
 from mesh.office.state import OfficeState
+from mesh.remedies import (
+    DeliverStock,
+    advise,
+)
 from mesh.shell.devices.device import require_edit_quota
 from mesh.spreadsheets.prices import PriceRow
 from mesh.spreadsheets.staff import StaffRow
@@ -192,9 +196,12 @@ def stranded_stock_warnings(office: OfficeState, after: Catalogue) -> list[str]:
         if quantity and product in names and after.product(product) is None:
             deliveries[product].append(f"{quantity} to {bars[bar]}")
     return [
-        f"WARNING: {names[product]} is no longer on the price list, but has stock (delivered: {', '.join(places)}). "
-        "Stock does not follow a new name, and the online shop can no longer order the old one. If you renamed it, "
-        "publish the old name again, or record the remaining stock under the new name with 'tapmesh stock deliver'."
+        advise(
+            f"WARNING: {names[product]} is no longer on the price list, but has stock (delivered: {', '.join(places)})"
+            ". Stock does not follow a new name, and the online shop can no longer order the old one. If you renamed "
+            "it, publish the old name again, or record the remaining stock under the new name ",
+            DeliverStock().phrase("with '{}'.", "as a delivery."),
+        )
         for product, places in deliveries.items()
     ]
 

@@ -1,4 +1,4 @@
-"""Revocation and retirement of devices.
+"""Revocation of devices.
 
 Revoking signs and publishes a numbered statement with a cutoff (the last trusted entry of each of the device's logs),
 then rotates the bundle key. Rules:
@@ -16,8 +16,8 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -30,10 +30,8 @@ from mesh.limits import REVOCATION_NUMBER_MAX
 from mesh.office.cutoff.effect import CutoffEffect, preview_cutoff
 from mesh.office.cutoff.history import DeviceHistory
 from mesh.office.cutoff.plan import (
-    BadCutoffPosition,
     Cutoff,
     CutoffPlan,
-    CutoffPosition,
     CutoffPreset,
     CutoffRequest,
     plan_cutoff,
@@ -44,44 +42,24 @@ from mesh.office.key_rollout import KeyStatus, key_status
 from mesh.office.manager import open_manager
 from mesh.office.payouts.runs import released_payouts_beyond, short_id
 from mesh.office.registry_recovery import RegistryRecovery, recover_registry
-from mesh.office.sign_off import record_retirements
 from mesh.office.venue import NotIssued
+from mesh.remedies import (
+    Publish,
+    ShowDevices,
+    advise,
+    option,
+)
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import KeyRotation, rotate
 from mesh.shell.identity.authority import (
     AUTHORITY_DIRECTORY,
-    MANAGER_DIRECTORY,
     ROOT_KEY_FILE,
     Authority,
     find_device,
     open_authority,
 )
-from mesh.shell.identity.keys import load_identity
 from mesh.shell.identity.restore_detection import was_copied
-from mesh.shell.system.lock import StoreInUse
 from mesh.views.config.document import VenueConfig
-
-__all__ = [
-    "AmbiguousDeviceName",
-    "BadCutoffPosition",
-    "CannotRemoveOwnManager",
-    "CutoffExcludesPayouts",
-    "CutoffPosition",
-    "CutoffPreset",
-    "DeviceRecord",
-    "RevocationNumbersExhausted",
-    "RevocationPreview",
-    "RevocationResult",
-    "preview_revocation",
-    "read_device_record",
-    "require_payouts_covered",
-    "resolve_device",
-    "resolve_devices",
-    "retire",
-    "revoke",
-    "rotate_bundle_key",
-    "sign_retirements",
-]
 
 _GAP_MAX: Final = 1 << 16
 """The most statement numbers that a restored authority skips."""
@@ -124,7 +102,9 @@ class RevocationPreview:
     doubted_runs: tuple[bytes, ...] = ()
     """The payout runs with released payouts that the cutoff would put in doubt."""
     keys: KeyStatus | None = None
-    """From :func:`preview_revocation`: the state of the wristband keys afterwards, if the device was sent any."""
+    """For a review: the state of the wristband keys afterwards, if the device was sent any."""
+    is_duplicate: bool = False
+    """True for a further certificate of the device that has just been revoked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,38 +139,38 @@ async def revoke(
     payouts, unless `exclude_payouts` is set.
     """
 
-    def review_payouts(preview: RevocationPreview) -> None:
+    def review_payouts(preview: RevocationPreview, *, is_duplicate: bool = False) -> None:
         if not exclude_payouts:
             require_payouts_covered(preview)
-        review(preview)
+        review(replace(preview, is_duplicate=is_duplicate))
 
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_manager(venue) as device:
         recovery = recover_registry(venue, device)
         try:
-            certificate = resolve_device(authority, venue, name, request)
-            _require_not_own_manager(device.certificate, certificate)
+            certificate = _resolve_target(authority, device, name, request)
         except LocalError as error:
             refused = error  # Raised below, so that the device's nursery does not wrap it in a group.
         else:
             result = await _revoke(authority, device, certificate, request, review_payouts)
             for duplicate in _duplicate_certificates(authority, certificate):
-                await _revoke(authority, device, duplicate, None, review_payouts)
-            keys = key_status(device, authority)
-            return replace(result, recovery=recovery, keys=keys if certificate in keys.revoked else None)
+                await _revoke(authority, device, duplicate, None, partial(review_payouts, is_duplicate=True))
+            return replace(result, recovery=recovery, keys=_keys_afterwards(authority, device, certificate))
     raise refused
 
 
 async def preview_revocation(venue: Path, name: str, request: CutoffRequest) -> RevocationPreview:
-    """Return what :func:`revoke` would sign, without signing anything."""
+    """Return what :func:`revoke` would sign, without signing or publishing anything."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_manager(venue) as device:
         recover_registry(venue, device)
-        certificate = resolve_device(authority, venue, name, request)
-        _require_not_own_manager(device.certificate, certificate)
-        preview = await _preview(device, certificate, request, _known_revocations(authority, device))
-        keys = key_status(device, authority, also_revoked=[certificate.serial])
-        return replace(preview, keys=keys if certificate in keys.revoked else None)
+        certificate = _resolve_target(authority, device, name, request)
+        return await _preview(device, certificate, request, _known_revocations(authority, device))
+
+
+def _keys_afterwards(authority: Authority, device: Device, revoked: DeviceCertificate) -> KeyStatus | None:
+    keys = key_status(device, authority, also_revoked=[revoked.serial])
+    return keys if revoked in keys.revoked else None
 
 
 async def read_device_record(venue: Path, name: str) -> DeviceRecord:
@@ -226,18 +206,24 @@ def require_payouts_covered(preview: RevocationPreview) -> None:
     """Raise :class:`CutoffExcludesPayouts` if the cutoff would put released bank payouts in doubt."""
     if preview.doubted_runs:
         raise CutoffExcludesPayouts(
-            f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), which "
-            "the bank may have paid; nothing was signed. Choose a later cutoff, such as --cut held. If a thief signed "
-            "them, add --exclude-payouts"
+            advise(
+                f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), "
+                "which the bank may have paid; nothing was signed. Choose a later cutoff",
+                option(", such as --cut held"),
+                ". If a thief signed them, ",
+                option("add --exclude-payouts", "use 'tapmesh venue revoke --exclude-payouts'"),
+            )
         )
 
 
-def _require_not_own_manager(manager: DeviceCertificate, target: DeviceCertificate) -> None:
-    if target.serial == manager.serial:
+def _resolve_target(authority: Authority, manager: Device, name: str, request: CutoffRequest) -> DeviceCertificate:
+    target = resolve_device(authority, authority.directory.parent, name, request)
+    if target.serial == manager.certificate.serial:
         raise CannotRemoveOwnManager(
             f"{target.name!r} is this office's own manager device, so it cannot revoke itself; "
             "nothing was signed. If its keys are lost, keep the authority's directory and enrol another manager first"
         )
+    return target
 
 
 def _duplicate_certificates(authority: Authority, revoked: DeviceCertificate) -> list[DeviceCertificate]:
@@ -266,7 +252,7 @@ async def _revoke(
             rotated = await rotate(device)
     preview = await _preview(device, certificate, request, revocations)
     plan, effect = preview.plan, preview.effect
-    review(preview)
+    review(replace(preview, keys=_keys_afterwards(authority, device, certificate)))
     if not preview.is_new:
         return RevocationResult(certificate, current[0], False, (), (), plan.left_out, rotated)
     statement = _sign(authority, certificate.serial, revocations.number(certificate.serial), plan.cutoff)
@@ -288,22 +274,6 @@ async def rotate_bundle_key(venue: Path) -> KeyRotation:
         return await rotate(device)
 
 
-def retire(venue: Path, name: str) -> tuple[DeviceCertificate, bool]:
-    """Release a device's name; its entries stay valid. Return its certificate, and False if already released."""
-    authority = open_authority(venue / AUTHORITY_DIRECTORY)
-    certificate = resolve_device(authority, venue, name, None)
-    if certificate.serial == load_identity(venue / MANAGER_DIRECTORY).certificate.serial:
-        raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is still in use and cannot be retired")
-    return certificate, open_office(venue).free_name(certificate)
-
-
-async def sign_retirements(venue: Path) -> None:
-    """Record retirements in the manager's log. If another process has that open, the next publication does it."""
-    with suppress(StoreInUse):
-        async with open_manager(venue) as device:
-            await record_retirements(device, open_authority(venue / AUTHORITY_DIRECTORY))
-
-
 def resolve_devices(authority: Authority, venue: Path, queries: Iterable[str]) -> list[DeviceCertificate]:
     """Find every certificate of these devices. A reused name is ambiguous, so that no replacement is hit in error."""
     wanted = [resolve_device(authority, venue, query, CutoffPreset.HELD).fingerprint for query in queries]
@@ -316,9 +286,13 @@ def resolve_device(authority: Authority, venue: Path, query: str, request: Cutof
     found = find_device(authority, query)
     if not found:
         raise NotIssued(
-            f"no device named {query!r} is enrolled in {venue}; 'tapmesh venue show' lists the known devices. If this "
-            "office was restored from a backup, sync it with a running device: 'tapmesh venue publish --venue "
-            f"{venue}'. Nothing was changed"
+            advise(
+                f"no device named {query!r} is enrolled in {venue}",
+                ShowDevices().phrase("; '{}' lists the known devices", ""),
+                ". If this office was restored from a backup, sync it with a running device",
+                Publish().phrase(": '{}'", "", venue=venue),
+                ". Nothing was changed",
+            )
         )
     active = {holder.serial for holder in authority.active_devices()}
     by_fingerprint = {certificate.fingerprint: certificate for certificate in found}

@@ -40,6 +40,11 @@ class OfficeState:
             raise NoDocument(f"{self.venue} has no readable venue configuration: {self.views.venue.problem()}")
         return config
 
+    @property
+    def enrolled_bars(self) -> list[str]:
+        """The names of all devices that sell or have sold."""
+        return [device.name for device in self.views.devices.all() if device.roles & SELLING]
+
     def read_bar_names(self) -> BarNames:
         """Return the names of the devices that sell or have a join code to do so, without retired and revoked ones."""
         authority = open_authority(self.venue / AUTHORITY_DIRECTORY)

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import trio
 
-from mesh.commands.list_import import ImportDialogue
-from mesh.commands.price_import import preview_first_prices, preview_prices, read_price_file
+from mesh.commands.list_import import ImportDialogue, read_price_file
 from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
 from mesh.core.currencies import known_currency
 from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
+from mesh.office.list_import import preview_first_prices, preview_prices
 from mesh.office.seller import seller_changes, vat_number_warning
 from mesh.office.state import load_office
 from mesh.shell.identity.keys import load_identity
@@ -59,8 +59,8 @@ def create_stall(directory: Path, setup: StallSetup, default_currency: str, dial
     check_new_stall(directory, name)
     products: Sequence[PriceRow] = ()
     if setup.prices is not None:
-        preview = preview_first_prices(currency, name, read_price_file(setup.prices), dialogue)
-        preview.present(dialogue)
+        preview = preview_first_prices(currency, name, read_price_file(setup.prices), dialogue.note)
+        dialogue.review_prices(preview)
         products = preview.rows
     if dialogue.dry_run:
         dialogue.print(f"{name} would be created in {directory}, with the currency {currency.code}.")
@@ -99,8 +99,8 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
     increment = None if setup.rounding is None else parse_increment(setup.rounding, currency)
     seller = seller_changes(setup.seller, office.config)
     if data is not None:
-        preview = preview_prices(office, data, dialogue)
-        preview.present(dialogue)
+        preview = preview_prices(office, data, dialogue.note)
+        dialogue.review_prices(preview)
         if not dialogue.dry_run:
             trio.run(change_prices, directory, preview.rows)
             outcome = (

@@ -15,7 +15,7 @@ import trio
 from mesh.core.join import JoinRefused
 from mesh.core.join_code import parse_code
 from mesh.errors import PeerError
-from mesh.office.revoke import retire
+from mesh.office.devices import retire
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.join.client import DeviceMismatch, NoOffice
@@ -253,11 +253,11 @@ async def test_paper_of_a_retired_device_is_void_and_its_name_joins_again_with_a
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (old,) = office.invite("Bar A")
         first = await office.join(old, tmp_path / "bar-a")
-        assert retire(office.venue, "Bar A")[1]
+        assert (await retire(office.venue, "Bar A"))[1]
         with pytest.raises(JoinRefused, match="this code is unknown, or a newer one replaced it"):
             await office.join(old, tmp_path / "finder")
         (new,) = office.invite("Bar A")
-        assert not retire(office.venue, "Bar A")[1], "the open code stays good"
+        assert not (await retire(office.venue, "Bar A"))[1], "the open code stays good"
         with pytest.raises(JoinRefused, match="this code is unknown"):
             await office.join(old, tmp_path / "finder")
         again = await office.join(new, tmp_path / "bar-a-again")

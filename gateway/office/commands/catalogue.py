@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -10,17 +9,17 @@ import click
 import trio
 
 from gateway.office.commands.publish import network_options, try_publish
-from gateway.office.text.office_warnings import chip_amount_lines
-from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
+from gateway.office.text.lists import chip_price_lines, product_row
+from mesh.commands.list_import import ImportDialogue, dry_run_option, read_price_file, yes_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.price_import import preview_prices, read_price_file
-from mesh.core.currency import Currency
-from mesh.entries.catalogue import Catalogue, Product
 from mesh.formatting.table import format_table
-from mesh.office.lists import record_prices
+from mesh.office.list_import import (
+    PricePreview,
+    import_prices,
+)
 from mesh.office.state import load_office
-from mesh.views.lists.price_review import product_details
+from mesh.views.config.document import VenueConfig
 
 
 @click.group()
@@ -48,16 +47,15 @@ def publish(prices: Path, venue: Path, *, dry_run: bool, yes: bool, **network: A
       tapmesh catalogue publish prices.csv --venue ./event
     """
     dialogue = ImportDialogue(dry_run, yes)
+
+    def review(preview: PricePreview, config: VenueConfig) -> None:
+        dialogue.review_prices(preview, chip_price_lines(preview, config))
+
     with exit_on_error():
-        data = read_price_file(prices)
-        office = trio.run(partial(load_office, venue, read_only=dry_run))
-        preview = preview_prices(office, data, dialogue)
-        highest = {"the highest price": max(row.price_minor for row in preview.rows)}
-        preview.present(dialogue, chip_amount_lines(office.config, highest))
+        import_prices(venue, read_price_file(prices), dialogue.note, review, dry_run=dry_run)
         if dry_run:
             dialogue.end_dry_run()
             return
-        trio.run(record_prices, venue, preview.rows)
         if_unreached = "No bar was reached, so none has the new prices yet"
         try_publish(venue, **network, subject="list", if_unreached=if_unreached)
 
@@ -79,10 +77,3 @@ def show(venue: Path) -> None:
             )
         rows = [product_row(product, lists[0], currency) for product in lists[0].products]
         echo_lines(format_table([("No.", "Product", "Price", "VAT", "Category", "Details"), *rows], "><>><"))
-
-
-def product_row(product: Product, catalogue: Catalogue, currency: Currency) -> tuple[str, ...]:
-    details = product_details(product, catalogue, currency)
-    price, rate, category = currency.format(product.price_minor), details.pop("VAT", ""), details.pop("category", "")
-    more = "; ".join(f"{label} {text}" for label, text in details.items())
-    return str(product.number), product.name, price, rate, category, more

@@ -13,19 +13,18 @@ import click
 import trio
 
 from gateway.office.commands.join_sheet import render_code_sheet
-from gateway.office.commands.publish import sync_registry, warn_if_restored
+from gateway.office.commands.publish import print_registry_update, sync_registry, warn_if_restored
 from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.commands.options import interface_option, out_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
 from mesh.core.text import format_count
 from mesh.formatting.table import format_table
 from mesh.limits import JOIN_CSV_BYTES_MAX
+from mesh.office.devices import issue_codes, withdraw_code
 from mesh.office.join_codes import InvitationResult, open_office, plan_invitations
 from mesh.office.join_server import WELCOME_PORT, JoinServerOptions, run_join_server
 from mesh.office.state import load_office
-from mesh.office.venue import build_bootstrap
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
@@ -50,17 +49,15 @@ def enrol_from_list(
     config = trio.run(partial(load_office, venue, read_only=dry_run)).config
     dialogue = ImportDialogue(dry_run)
     assignments = read_device_list(data, config.zones, note=dialogue.note)
-    now_s = time.time()
     if dry_run:
-        planned = plan_invitations(authority, assignments, now_s=now_s, anew=anew)
+        planned = plan_invitations(authority, assignments, now_s=time.time(), anew=anew)
         echo_lines(_invitation_table(planned))
         echo(f"{sum(invitation.needs_code for invitation in planned)} of {len(planned)} devices would get a code.")
         echo_lines(_mismatch_lines(planned, venue))
         dialogue.end_dry_run()
         return
-    sync_registry(venue)
-    until_s = None if hours is None else int(now_s + hours * _HOUR_S)
-    invitations = open_office(venue).invite(assignments, until_s=until_s, now_s=now_s, anew=anew)
+    valid_s = None if hours is None else hours * _HOUR_S
+    invitations = trio.run(partial(issue_codes, venue, assignments, print_registry_update, valid_s=valid_s, anew=anew))
     issued = [(invitation.place, invitation.code) for invitation in invitations if invitation.code is not None]
     if page is not None and issued:
         html = render_code_sheet(config.name, authority.root.fingerprint, issued)
@@ -69,9 +66,7 @@ def enrol_from_list(
     created, listed = format_count(len(issued), "code"), format_count(len(invitations), "device")
     echo(f"Created {created} for {listed}. A code works once, and only for its device.")
     echo_lines(_mismatch_lines(invitations, venue))
-    if placed := [invitation for invitation in invitations if invitation.gets_zone]:
-        trio.run(build_bootstrap, venue)
-        echo_lines(invitation.zone_notice for invitation in placed)
+    echo_lines(invitation.zone_notice for invitation in invitations if invitation.gets_zone)
     if page is not None and issued:
         echo(f"Printable page: {page}. Keep it secret: anyone who has it can join as these devices.")
     if issued:
@@ -150,11 +145,11 @@ def welcome(
 def codes(venue: Path, withdraw: str | None) -> None:
     """List the status of all join codes, or withdraw a lost one."""
     with exit_on_error():
-        sync_registry(venue)
-        office = open_office(venue)
-        now_s = time.time()
-        if withdraw is not None:
-            office.withdraw(plain_name(withdraw), now_s)
+        if withdraw is None:
+            sync_registry(venue)
+        else:
+            trio.run(withdraw_code, venue, withdraw, print_registry_update)
+        office, now_s = open_office(venue), time.time()
         warn_if_restored(venue)
         issued = office.authority.active_devices()
         lines = sorted(office.lines(), key=lambda line: line.place.name)

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-import trio
 
 from gateway.office.commands.publish import fetch_entries, network_options, report_publication, sync_with_devices
 from gateway.office.text.office_warnings import name_lines
@@ -17,7 +16,7 @@ from mesh.commands.options import venue_option
 from mesh.commands.output import echo_lines, exit_on_error
 from mesh.commands.unpublished import office_command
 from mesh.entries.night_mark import SignOffType
-from mesh.office.manager import open_manager
+from mesh.office.manager import as_manager
 from mesh.office.revoke import resolve_devices
 from mesh.office.sign_off import SignedOff, check_reason, end_event, resume_event, sign_off
 from mesh.shell.devices.device import Device
@@ -110,15 +109,10 @@ def end_event_command(venue: Path, night: int | None, *, undo: bool, **network: 
 
 def _decide(venue: Path, network: dict[str, Any], decide: Callable[[Device], Awaitable[_Outcome]]) -> None:
     """Fetch the newest entries, sign a decision, and publish it."""
-
-    async def run() -> _Outcome:
-        async with open_manager(venue) as manager:
-            return await decide(manager)
-
     publication = fetch_entries(venue, **network)
     if not publication.reached:
         click.echo(_NOT_FETCHED, err=True)
-    outcome = trio.run(run)
+    outcome = as_manager(venue, decide)
     echo_lines(outcome.lines)
     if publication.reached and outcome.is_new:
         publication = sync_with_devices(venue, **network, quiet=True)

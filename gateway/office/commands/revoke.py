@@ -17,12 +17,12 @@ from typing import Final
 import click
 import trio
 
-from gateway.office.commands.publish import print_registry_update, sync_registry
+from gateway.office.commands.publish import print_registry_update
 from gateway.office.text.keys import warning_lines
 from gateway.office.text.revoke import preview_lines, timeline_lines
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.unpublished import office_command, report_unpublished
+from mesh.commands.unpublished import report_unpublished
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.kinds import SELLING, Role
@@ -30,18 +30,21 @@ from mesh.errors import LocalError
 from mesh.formatting.labels import describe_device
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest
+from mesh.office.devices import retire
 from mesh.office.revoke import (
     RevocationPreview,
     RevocationResult,
     preview_revocation,
     read_device_record,
     require_payouts_covered,
-    retire,
     revoke,
     rotate_bundle_key,
-    sign_retirements,
 )
 from mesh.office.venue import build_bootstrap
+from mesh.remedies import (
+    Revoke,
+    WriteOff,
+)
 from mesh.shell.devices.key_distribution import KeyRotation
 from mesh.shell.system.files import require_absent, write_new_file
 
@@ -171,22 +174,17 @@ def retire_command(name: str, venue: Path) -> None:
       tapmesh venue retire "Bar B" --venue ./event
     """
     with exit_on_error():
-        sync_registry(venue)
-        certificate, is_new = retire(venue, name)
-        trio.run(sign_retirements, venue)
+        certificate, is_new = trio.run(retire, venue, name, print_registry_update)
     echo(
         f"{'Retired' if is_new else 'Already retired'}: {describe_device(certificate)}. Its name can be reused; its "
         "join code no longer works."
     )
-    command, fingerprint = partial(office_command, venue), certificate.fingerprint
     report_unpublished(venue)
     if certificate.roles & SELLING:
-        echo(
-            "A night cannot be completed until this device is written off. Run: "
-            f"{command('night', 'write-off', fingerprint)}"
-        )
+        write_off = WriteOff(certificate.fingerprint).command(venue=venue)
+        echo(f"A night cannot be completed until this device is written off. Run: {write_off}")
     echo(f"To enrol a replacement, keep {certificate.name!r} on your device list and repeat 'venue enrol --from'.")
-    revoke = command("venue", "revoke", fingerprint)
+    revoke = Revoke(certificate.fingerprint).command(venue=venue)
     if Role.SETTLEMENT in certificate.roles:
         echo(f"Bars wait for its ledger, so new sales do not count as settled until you run: {revoke}")
     else:

@@ -16,10 +16,10 @@ from gateway.office.text.cases_json import Fields, cases_document, history_docum
 from mesh.core.kinds import Role
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError
-from mesh.office.cases import plan_decision, record_decision
+from mesh.messages import message_of
+from mesh.office.cases import RecordedDecision, record_decision
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.cases import stored_cases
-from mesh.shell.service.night import open_holdings
 from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.views.wristbands.cases import (
     CaseSource,
@@ -31,7 +31,6 @@ from mesh.views.wristbands.cases import (
     select_wristband,
 )
 from mesh.views.wristbands.number import DIGITS, wristband_number
-from mesh.views.wristbands.other_hands import list_taps
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
 _WORDING: Final = {"operation": describe_operation, "top_up_note": top_up_note}
@@ -48,7 +47,7 @@ def wristbands(visit: Visit) -> Page:
         try:
             found |= _search(visit.venue, replica, **query)
         except LocalError as error:
-            problem = str(error)
+            problem = message_of(error)
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES, "problem": problem}
     return Page("wristbands.html", **context, **found, **_WORDING)
 
@@ -102,20 +101,12 @@ def resolve(form: Submission) -> Done:
         keep = first = last = None
     elif keep is None and first is None:
         raise LocalError("choose which taps are the guest's. Nothing was changed")
-    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        source = stored_cases(form.venue / MANAGER_DIRECTORY, holdings)
-        planned = plan_decision(source, holdings.views, name, action, keep, first, last)
-        taps = (tap for tap in list_taps(source, planned.before.card) if tap.transaction.is_posted)
-        disputed = [tap for tap in taps if tap.transaction.written in planned.draft.decision.disputed]
-    number = wristband_number(planned.before.card)
-    form.confirm(
-        "resolve_preview.html",
-        button="Resolve",
-        number=number,
-        planned=planned,
-        disputed=[tap_fields(tap, planned.after.account) for tap in disputed if action is not CaseAction.WRITE_OFF],
-        **_WORDING,
-    )
-    recorded = trio.run(record_decision, form.venue, name, action, keep, first, last)
+
+    def review(planned: RecordedDecision) -> None:
+        disputed = [tap_fields(tap, planned.after.account) for tap in planned.disputed]
+        shown = {"number": wristband_number(planned.before.card), "planned": planned, "disputed": disputed}
+        form.confirm("resolve_preview.html", button="Resolve", **shown, **_WORDING)
+
+    recorded = trio.run(record_decision, form.venue, name, action, keep, first, last, review)
     page = f"/wristbands?{urlencode({'number': name})}" if first else f"/cases/show?{urlencode({'case': name})}"
     return Done(*decision_lines(recorded, is_informed=True), to=page)

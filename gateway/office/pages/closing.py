@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Final, TypeVar
-
-import trio
+from typing import Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
@@ -16,20 +13,17 @@ from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
 from mesh.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.limits import NIGHTS_MAX
-from mesh.office.manager import open_manager
+from mesh.office.manager import as_manager
 from mesh.office.sign_off import check_reason, end_event, resume_event, sign_off
 from mesh.shell.archive.archive import missing_lines
-from mesh.shell.devices.device import Device
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.shell.service.night_archive import archive_night, archived_figures
-from mesh.shell.service.night_end import end_night
 from mesh.shell.service.notice_text import unix_ms
 from mesh.views.night.assemble import night_report
 from mesh.views.night.nights import find_nights
-from mesh.views.night.report import Severity
+from mesh.views.night.report import NightReport, Severity
 
-_Result = TypeVar("_Result")
 _ARCHIVES: Final = "archives"
 _DECISIONS: Final = {
     "unused": (SignOffType.WRITTEN_OFF, "written off for night {}"),
@@ -84,28 +78,30 @@ def decide(form: Submission) -> Done:
         raise LocalError("select at least one bar. Nothing was changed")
     outcome = outcome.format(night)
     form.confirm("sign_off_preview.html", bars=bars, outcome=outcome, decision=form.text("decision"), reason=reason)
-    results = _as_manager(form.venue, lambda manager: sign_off(manager, devices, sign_off_type, night, reason))
+    results = as_manager(form.venue, lambda manager: sign_off(manager, devices, sign_off_type, night, reason))
     return Done(f"{outcome.capitalize()}: {', '.join(result.device.name for result in results)}.")
 
 
 @routes.action("/closing/archive", "Archiving the night")
 def archive(form: Submission) -> Done:
     number, directory = parse_night(form.text("night")), form.venue / MANAGER_DIRECTORY
-    with open_holdings(directory) as holdings:
-        report = night_report(holdings, unix_ms(), night=number)
+
+    def review(report: NightReport) -> None:
         awaited = [bar.label or bar.name for bar in report.devices if not bar.is_complete]
         facts = {"is_complete": report.is_complete, "night": report.nights[number - 1], "awaited": awaited}
         form.confirm("archive_preview.html", button="Archive" if report.is_complete else "Archive anyway", **facts)
+
+    with open_holdings(directory) as holdings:
         archived = archive_night(
             directory,
             holdings,
             number,
             partial(_unused_path, export_directory(form.venue, _ARCHIVES)),
             night_lines,
-            allow_incomplete=not report.is_complete,
+            allow_incomplete=True,
+            review=review,
             on_progress=form.progress,
         )
-        end_night(directory, holdings, archived.report)
     return Done(
         f"Wrote {archived.path}, with {archived.checked.entries:,} entries. Keep a copy on another disk.",
         *(f"Missing: {line}" for line in missing_lines(archived.checked.report)),
@@ -124,20 +120,12 @@ def _unused_path(directory: Path, name: str) -> Path:
 def end(form: Submission) -> Done:
     night = parse_night(form.text("night"))
     form.confirm("end_preview.html", button="End the event", night=night)
-    _as_manager(form.venue, partial(end_event, night=night))
+    as_manager(form.venue, partial(end_event, night=night))
     return Done(f"The event ends with night {night}. Later sales and payouts appear as corrections.", to="/closing")
 
 
 @routes.action("/closing/resume", "Resuming the event")
 def resume(form: Submission) -> Done:
     form.confirm("end_preview.html", button="Resume the event", night=None)
-    _as_manager(form.venue, resume_event)
+    as_manager(form.venue, resume_event)
     return Done("The event has resumed. Any corrections are ordinary nights again.", to="/closing")
-
-
-def _as_manager(venue: Path, decide: Callable[[Device], Awaitable[_Result]]) -> _Result:
-    async def run() -> _Result:
-        async with open_manager(venue) as manager:
-            return await decide(manager)
-
-    return trio.run(run)

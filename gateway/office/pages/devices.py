@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -18,22 +18,22 @@ from gateway.office.text.keys import warning_lines
 from gateway.office.text.revoke import preview_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.device_name import check_device_name, plain_name, same_device_name
-from mesh.core.join import DeviceAssignment, JoinCodeStatus, roles_problem
+from mesh.core.device_name import plain_name
+from mesh.core.join import DeviceAssignment, JoinCodeStatus
 from mesh.core.kinds import SELLING, Role
 from mesh.dashboard.sections import device_state
 from mesh.entries.rules import RULES_INITIAL, RULES_LATEST, RULES_WRITERS
 from mesh.errors import LocalError
 from mesh.limits import JOIN_CSV_BYTES_MAX
-from mesh.office import revoke as removal
 from mesh.office.cutoff.plan import CutoffPreset, CutoffRequest
 from mesh.office.cutoff.timeline import build_timeline, cutoff_before
-from mesh.office.join_codes import open_office, read_code_records
+from mesh.office.devices import add_device, issue_codes, retire, withdraw_code
+from mesh.office.join_codes import InvitationResult, read_code_records
 from mesh.office.join_server import unused_codes
 from mesh.office.key_rollout import KeyStatus
-from mesh.office.registry_recovery import confirm_moved, recover_from_manager
+from mesh.office.registry_recovery import confirm_moved
+from mesh.office.revoke import RevocationPreview, read_device_record, resolve_device, revoke
 from mesh.office.state import load_office
-from mesh.office.venue import build_bootstrap
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.service.notice_text import roles_text
 from mesh.spreadsheets.devices import read_device_list
@@ -108,39 +108,21 @@ def _natural(name: str) -> str:
 
 
 @routes.action("/devices/add", "Creating the join code")
-def add_device(form: Submission) -> Page:
-    name, zone = plain_name(form.text("name")), form.text("zone")
+def add(form: Submission) -> Page:
     roles = frozenset(role for role in ROLES if role.value in form.all("role"))
-    if (problem := check_device_name(name)) is not None:
-        raise LocalError(problem)
-    if not roles:
-        raise LocalError("choose at least one role")
-    if (problem := roles_problem(roles)) is not None:
-        raise LocalError(problem)
-    if zone not in trio.run(load_office, form.venue).config.zones:
-        raise LocalError("choose one of the event's zones")
-    authority = open_authority(form.venue / AUTHORITY_DIRECTORY)
-    if any(same_device_name(name, one.name) for one in unused_codes(authority)):
-        raise LocalError(f"{name} already has an unused code. If it is lost, withdraw it and add the device again")
-    if any(same_device_name(name, one.name) for one in authority.active_devices()):
-        raise LocalError(f"{name} is already enrolled. Choose another name, or retire that device first")
-    return _invite(form, [DeviceAssignment(name, roles, zone)], [])
+    device = DeviceAssignment(plain_name(form.text("name")), roles, form.text("zone"))
+    return _codes_page(form, trio.run(add_device, form.venue, device), [])
 
 
 @routes.action("/devices/import", "Creating the join codes")
 def import_devices(form: Submission) -> Page:
     data, notes = form.upload("list", csv_bytes_max=JOIN_CSV_BYTES_MAX), list[str]()
-    zones = trio.run(load_office, form.venue).config.zones
-    return _invite(form, read_device_list(data, zones, note=notes.append), notes)
+    listed = read_device_list(data, trio.run(load_office, form.venue).config.zones, note=notes.append)
+    return _codes_page(form, trio.run(issue_codes, form.venue, listed), notes)
 
 
-def _invite(form: Submission, assignments: Sequence[DeviceAssignment], notes: list[str]) -> Page:
-    trio.run(recover_from_manager, form.venue)
-    office = open_office(form.venue)
-    invitations = office.invite(assignments, until_s=None, now_s=time.time(), anew=False)
+def _codes_page(form: Submission, invitations: Sequence[InvitationResult], notes: list[str]) -> Page:
     slips = [(one.place, str(one.code), qr_svg(str(one.code), error="q")) for one in invitations if one.code]
-    if any(one.gets_zone for one in invitations):
-        trio.run(build_bootstrap, form.venue)
     for one in invitations:
         if one.gets_zone:
             notes.append(one.zone_notice)
@@ -148,14 +130,13 @@ def _invite(form: Submission, assignments: Sequence[DeviceAssignment], notes: li
             reason = "is already enrolled" if one.standing is JoinCodeStatus.JOINED else "already has an unused code"
             notes.append(f"{one.place.name} {reason}.")
     port = form.office.joining.wait_until_listening() if slips else None
-    return Page(
-        "join_codes.html", slips=slips, notes=notes, root=office.authority.root, joining=form.office.joining, port=port
-    )
+    root = open_authority(form.venue / AUTHORITY_DIRECTORY).root
+    return Page("join_codes.html", slips=slips, notes=notes, root=root, joining=form.office.joining, port=port)
 
 
 @routes.action("/devices/withdraw", "Withdrawing the join code")
-def withdraw_code(form: Submission) -> Done:
-    open_office(form.venue).withdraw(form.text("name"), time.time())
+def withdraw(form: Submission) -> Done:
+    trio.run(withdraw_code, form.venue, form.text("name"))
     return Done(f"The join code for {form.text('name')} no longer works.")
 
 
@@ -168,7 +149,7 @@ def moved(form: Submission) -> Done:
 @routes.page("/devices/remove")
 def remove_page(visit: Visit) -> Page:
     authority = open_authority(visit.venue / AUTHORITY_DIRECTORY)
-    device = removal.resolve_device(authority, visit.venue, visit.query.get("device", ""), None)
+    device = resolve_device(authority, visit.venue, visit.query.get("device", ""), None)
     is_revoked = any(one.serial == device.serial for one in authority.revocations())
     return Page(
         "remove.html", device=device, is_active=device.serial not in authority.released(), is_revoked=is_revoked
@@ -176,31 +157,27 @@ def remove_page(visit: Visit) -> Page:
 
 
 @routes.action("/devices/retire", "Retiring the device")
-def retire(form: Submission) -> Done:
-    authority = open_authority(form.venue / AUTHORITY_DIRECTORY)
-    device = removal.resolve_device(authority, form.venue, form.text("device"), None)
-    sells, keeps_ledger = bool(device.roles & SELLING), Role.SETTLEMENT in device.roles
-    form.confirm(
-        "retire_preview.html", button=f"Retire {device.name}", device=device, sells=sells, keeps_ledger=keeps_ledger
-    )
-    removal.retire(form.venue, device.fingerprint)
-    trio.run(removal.sign_retirements, form.venue)
-    links = {"Write it off": "/closing"} if sells else {}
+def retire_device(form: Submission) -> Done:
+    def review(device: DeviceCertificate) -> None:
+        roles = {"sells": bool(device.roles & SELLING), "keeps_ledger": Role.SETTLEMENT in device.roles}
+        form.confirm("retire_preview.html", button=f"Retire {device.name}", device=device, **roles)
+
+    device, _ = trio.run(partial(retire, form.venue, form.text("device"), review=review))
+    links = {"Write it off": "/closing"} if device.roles & SELLING else {}
     return Done(f"{device.name} is retired. Its name can be used again.", to="/devices", links=links)
 
 
 @routes.action("/devices/revoke", "Checking the revocation")
-def revoke(form: Submission) -> Done:
-    name, request = form.text("device"), _cutoff(form)
-    preview = trio.run(removal.preview_revocation, form.venue, name, request)
-    removal.require_payouts_covered(preview)
-    device, advice = preview.record.device, _key_advice(preview.keys, form.venue)
-    lines = _paragraphs(preview_lines(preview))
-    form.confirm("revoke_preview.html", button=f"Revoke {device.name}", device=device, lines=lines, advice=advice)
-    trio.run(removal.revoke, form.venue, name, request)
-    links = {"Wristband keys": "/settings#keys"} if advice else {}
-    summary = f"{device.name} is revoked. Each device refuses it once the revocation has arrived there."
-    return Done(summary, *advice, to="/devices", links=links)
+def revoke_device(form: Submission) -> Done:
+    def review(preview: RevocationPreview) -> None:
+        if not preview.is_duplicate:
+            shown = {"lines": preview_lines(preview), "advice": _key_advice(preview.keys, form.venue)}
+            device = preview.record.device
+            form.confirm("revoke_preview.html", button=f"Revoke {device.name}", device=device, **shown)
+
+    result = trio.run(partial(revoke, form.venue, form.text("device"), _cutoff(form), review=review))
+    summary = f"{result.device.name} is revoked. Each device refuses it once the revocation has arrived there."
+    return Done(summary, *_key_advice(result.keys, form.venue), to="/devices")
 
 
 def _cutoff(form: Submission) -> CutoffRequest:
@@ -212,7 +189,7 @@ def _cutoff(form: Submission) -> CutoffRequest:
         time_ms = int(datetime.fromisoformat(form.text("time")).timestamp() * 1000)
     except (ValueError, OverflowError, OSError) as error:
         raise LocalError("enter the date and time of the theft, such as 2027-07-10 22:15") from error
-    record = trio.run(removal.read_device_record, form.venue, form.text("device"))
+    record = trio.run(read_device_record, form.venue, form.text("device"))
     cutoff = cutoff_before(build_timeline(record.history), time_ms)
     if cutoff is None:
         raise LocalError(
@@ -232,8 +209,3 @@ def key_warnings(keys: KeyStatus, venue: Path) -> list[str]:
     command = office_command(venue, "venue", "keys", "rotate")
     text = text.replace(f"run: {command}", "rotate the key in Settings.").replace(f"with: {command}", "in Settings.")
     return text.splitlines()
-
-
-def _paragraphs(lines: Iterable[str]) -> list[str]:
-    """Join the lines that were wrapped for a terminal."""
-    return re.sub(r"(?<=[a-z])\n +(?=')", " ", "\n".join(lines)).splitlines()

@@ -13,6 +13,11 @@ from mesh.entries.case_decision import CaseAction
 from mesh.formatting.labels import format_time, money_format, operation_label
 from mesh.formatting.table import format_table
 from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
+from mesh.remedies import (
+    ChangeLimits,
+    ShowCase,
+    advise,
+)
 from mesh.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.risk import Risk
@@ -234,9 +239,9 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
     )
     yield f"Reimbursed by the venue: {money(case.credited_minor)} in total{change}."
     if draft.above_cap_minor:
-        yield (
-            f"A further {money(draft.above_cap_minor)} is above the reimbursement cap. To credit it, raise 'tapmesh "
-            "venue limits --copy-cap' and repeat this command."
+        yield advise(
+            f"A further {money(draft.above_cap_minor)} is above the reimbursement cap. To credit it, raise ",
+            ChangeLimits().phrase("'{} --copy-cap' and repeat this command.", "the cap and decide again."),
         )
     yield _next_step(case, action, money)
     yield from _outdated_lines(recorded.outdated_devices)
@@ -277,7 +282,7 @@ def _next_step(case: DoubleSpendCase, action: CaseAction, money: _Money) -> str:
     if action is CaseAction.UNBLOCK and case.is_replaced:
         return "The replacement wristband on that branch can pay again. The others stay blocked."
     if action is CaseAction.UNBLOCK and case.is_blocked:
-        return f"Another case still blocks the wristband: see 'tapmesh cases show {number}'."
+        return advise("Another case still blocks the wristband", ShowCase(number).phrase(": see '{}'.", "."))
     if action is CaseAction.UNBLOCK:
         return f"The guest's wristband can pay again once the readers have synced. Balance: {money(balance_minor)}."
     if balance_minor > 0:

@@ -23,9 +23,15 @@ from mesh.formatting.labels import (
 )
 from mesh.office.cutoff.effect import CutoffEffect, wristbands_of
 from mesh.office.cutoff.history import HistoryEntry
-from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options
+from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options, naming_entries
 from mesh.office.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
 from mesh.office.revoke import DeviceRecord, RevocationPreview
+from mesh.remedies import (
+    ListCases,
+    Publish,
+    advise,
+    option,
+)
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.top_up_voids import is_top_up_void
 
@@ -98,12 +104,12 @@ def preview_lines(preview: RevocationPreview) -> Iterator[str]:
     record, money = preview.record, _money_format(preview.record)
     if preview.is_new:
         yield f"Cutoff for {describe_device(record.device)}:"
-        yield from (f"  {line}" for line in _cutoff_lines(preview, money))
+        yield from (advise("  ", line) for line in _cutoff_lines(preview, money))
         yield "Effect on the entries that this office has:"
-        yield from (f"  {line}" for line in _effect_lines(preview.effect, money))
+        yield from (advise("  ", line) for line in _effect_lines(preview.effect, money))
     else:
         yield f"The cutoff for {describe_device(record.device)} stays as it is."
-    yield from (f"WARNING: {line}" for line in _warnings(preview.plan))
+    yield from (advise("WARNING: ", line) for line in _warnings(preview.plan))
 
 
 def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:
@@ -119,8 +125,12 @@ def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:
     if cutoff:
         yield f"The cutoff keeps entries in {format_count(len(cutoff), 'log')}."
     if not rows or rows[-1].entry.id in valid:
-        yield "Entries that this office has not received yet will be invalid. To accept them later, sync with"
-        yield "'tapmesh venue publish' and move the cutoff. '--cut held' accepts all of them, including a thief's."
+        yield advise(
+            "Entries that this office has not received yet will be invalid. To accept them later, ",
+            option("sync with\n  'tapmesh venue publish' and move the cutoff", "change the cutoff on the Devices page"),
+            option(". '--cut held'", ". Keeping everything"),
+            " accepts all of them, including a thief's.",
+        )
         yield "A revoked device cannot sync. If you have its disk, import its entries with 'tapmesh device load'."
 
 
@@ -150,7 +160,8 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
     if effect.uncorroborated:
         yield f"Of these, {_summarise_transactions(effect.uncorroborated, money)} are from before the cutoff."
         yield "They belong to double spends that no other device confirmed, so a thief may have forged them."
-        yield "If a clone made them, first resolve any case that is still open: see 'tapmesh cases list'."
+        cases = ListCases().phrase(": see '{}'.", ".")
+        yield advise("If a clone made them, first resolve any case that is still open", cases)
     if any(tap.operation == Operation.SALE for tap in effect.invalidated):
         yield "The bar is still paid for these sales, from the suspense account. No wristband is charged."
     if any(tap.operation in {Operation.ISSUE, Operation.TOP_UP} for tap in effect.invalidated):
@@ -158,27 +169,29 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
 
 
 def _warnings(plan: CutoffPlan) -> Iterator[str]:
-    sync = "Sync with 'tapmesh venue publish', then repeat this command"
+    sync = Publish().phrase("Sync with '{}', then repeat this command ", "Wait until the office has synced, then ")
     if plan.unstored:
-        yield (
+        yield advise(
             f"this office lacks {format_entries(plan.unstored)} before the cutoff, so the effect shown is incomplete. "
-            f"A device accepts a log only once it has all entries up to the cutoff. {sync} with the same --cut."
+            "A device accepts a log only once it has all entries up to the cutoff. ",
+            sync,
+            option("with the same --cut.", "try again."),
         )
     if plan.lacking:
-        yield (
-            f"this office lacks at least {format_entries(plan.lacking)}, which will be invalid. {sync} with --cut held."
-        )
+        lacking = f"this office lacks at least {format_entries(plan.lacking)}, which will be invalid. "
+        yield advise(lacking, sync, option("with --cut held.", "change the cutoff to keep everything."))
     if plan.forked:
-        yield f"{plan.forked} logs are valid only up to a fork or a bad signature. To keep more, use --cut LOG:SEQ."
+        forked = f"{plan.forked} logs are valid only up to a fork or a bad signature."
+        yield naming_entries(f"{forked} To keep more, use --cut LOG:SEQ.")
     if plan.unordered:
         positions = [CutoffPosition(head.log_id.hex()[:12], head.seq) for head in plan.unordered[:_ITEMS_SHOWN_MAX]]
-        yield (
+        yield naming_entries(
             "some invalid entries are dated before the cutoff, but nothing proves that they are older. A thief may "
             "have set the clock back. Only if the device was restored from a backup, check them with --list and add "
             f"{as_options(positions)}"
         )
     if plan.by_clock:
-        yield (
+        yield naming_entries(
             f"{plan.by_clock} payment entries stay valid only because of their timestamps, which a thief can forge. "
             "Prefer a --cut that --list shows."
         )

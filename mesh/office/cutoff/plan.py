@@ -22,6 +22,11 @@ from mesh.errors import LocalError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX
 from mesh.office.cutoff.history import DeviceHistory, LogHistory
 from mesh.office.cutoff.moment import find_moment
+from mesh.remedies import (
+    Publish,
+    advise,
+    option,
+)
 
 Cutoff: TypeAlias = Mapping[bytes, Position]
 
@@ -59,10 +64,13 @@ class IncompleteHistory(BadCutoffPosition):
         self.stored = [CutoffPosition(head.log_id.hex(), stored.seq) for head, stored in gaps]
         complete = [CutoffPosition(head.log_id.hex(), head.seq, head.id.hex()) for head, _ in gaps]
         super().__init__(
-            f"this office lacks {sum(head.seq - stored.seq for head, stored in gaps)} earlier entries of the device, "
-            "and the ledger has not acknowledged them; nothing was signed. Sync with 'tapmesh venue publish' and try "
-            f"again. If they never left the device, add {as_options(self.stored)}. If another device has them, add "
-            f"{as_options(complete)}"
+            advise(
+                f"this office lacks {sum(head.seq - stored.seq for head, stored in gaps)} earlier entries of the "
+                "device, and the ledger has not acknowledged them; nothing was signed. ",
+                Publish().phrase("Sync with '{}'", "Sync"),
+                f" and try again. If they never left the device, add {as_options(self.stored)}. ",
+                naming_entries(f"If another device has them, add {as_options(complete)}"),
+            )
         )
 
 
@@ -87,6 +95,11 @@ class CutoffPlan:
 
 def as_options(positions: Sequence[CutoffPosition]) -> str:
     return " ".join(f"--cut {position}" for position in positions)
+
+
+def naming_entries(advice: str) -> str:
+    """Only the command can name single entries, so a page says whose options these are."""
+    return option(advice, f"{advice.removesuffix('.')} (see 'tapmesh venue revoke --help').")
 
 
 def plan_cutoff(history: DeviceHistory, request: CutoffRequest, current: Cutoff | None = None) -> CutoffPlan:

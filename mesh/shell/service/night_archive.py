@@ -9,9 +9,11 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.kinds import Role
+from mesh.errors import TapmeshError
 from mesh.shell.archive.archive import CheckedArchive, Progress, write_archive
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.night import live_status
+from mesh.shell.service.night_end import end_night
 from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.system.files import replace_advisory_file
 from mesh.views.night.assemble import night_report
@@ -28,8 +30,8 @@ class ArchivedNight:
     path: Path
     night: Night
     checked: CheckedArchive
-    report: NightReport
-    """The report that :func:`mesh.shell.service.night_end.end_night` takes."""
+    is_published: bool
+    """False if this device's role cannot tell the readers that the night has ended."""
     is_running: bool
     """True if the device's program is running."""
 
@@ -43,10 +45,12 @@ def archive_night(
     *,
     allow_incomplete: bool,
     on_progress: Progress,
+    review: Callable[[NightReport], None] = lambda report: None,
 ) -> ArchivedNight:
-    """Write a night's archive, or raise `NotArchived`. `place` maps the default file name to the path to create."""
+    """Archive and end a night, or raise `NotArchived`. `place` maps the default file name to the path to create."""
     identity, live = load_identity(directory), live_status(directory)
     report = night_report(holdings, unix_ms(), live, number)
+    review(report)
     night = find_nights(holdings.views)[report.night - 1]
     stem = "corrections" if night.is_corrections else f"night-{night.number}"
     path = place(f"{stem}{'' if report.is_complete else '-incomplete'}.zip")
@@ -63,7 +67,11 @@ def archive_night(
     if Role.MANAGER in holdings.certificate.roles:
         archived = archived_figures(directory) | {night.number: report.nights[night.number - 1]}
         replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(list(map(asdict, archived.values()))).encode())
-    return ArchivedNight(path, night, checked, report, live is not None)
+    try:
+        return ArchivedNight(path, night, checked, end_night(directory, holdings, report), live is not None)
+    except TapmeshError as error:
+        error.args = (f"{path} was written, but the readers were not notified: {error}",)
+        raise
 
 
 def archived_figures(directory: Path) -> dict[int, NightFigures]:

@@ -22,6 +22,12 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
 from mesh.errors import LocalError
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
+from mesh.remedies import (
+    ListCases,
+    ShowWristband,
+    advise,
+    option,
+)
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import (
     ConflictBranches,
@@ -291,9 +297,12 @@ def match_cases(name: str, cases: Iterable[DoubleSpendCase]) -> list[DoubleSpend
     matches = [case for case in cases if _is_named(case, _digits(name))]
     if not matches:
         raise NoSuchCase(
-            f"no case or double-spent wristband matches {name!r}. Its taps may not have synced yet, or one of them "
-            "was aborted or revoked. 'tapmesh cases list' shows the known cases, and 'tapmesh cases history' the taps "
-            "of any wristband"
+            advise(
+                f"no case or double-spent wristband matches {name!r}. Its taps may not have synced yet, or one of them "
+                "was aborted or revoked",
+                ListCases().phrase(". '{}' shows the known cases", ""),
+                option(", and 'tapmesh cases history' the taps of any wristband"),
+            )
         )
     if len({case.card for case in matches}) > 1:
         raise _ambiguous(name, matches)
@@ -339,10 +348,9 @@ def prove_case(case: DoubleSpendCase, root: VenueRoot) -> DoubleSpendProof:
     starts = (branch.taps[0] for branch in case.branches)
     firsts = [tap for tap in starts if tap.transaction in case.conflict.facts and not tap.transaction.is_stand_in]
     if len(firsts) < 2:
-        raise NoProof(
-            f"case {case.id} has no proof, because only one of its branches starts with a signed tap. "
-            f"'tapmesh cases history {wristband_number(case.card)}' lists the signed taps"
-        )
+        problem = f"case {case.id} has no proof, because only one of its branches starts with a signed tap"
+        history = ShowWristband(wristband_number(case.card))
+        raise NoProof(advise(problem, history.phrase(". '{}' lists the signed taps", "")))
     signed = [(tap.genesis.entry, tap.entry.data) for tap in firsts if tap.entry is not None][:DOUBLE_SPEND_TAPS_MAX]
     proof = prove_double_spend(root, signed)[0] if len(signed) > 1 else None
     if proof is None:

@@ -21,7 +21,8 @@ from mesh.core.online_check import CheckRequest
 from mesh.core.quota import DEFERRED_PER_LANE_MAX
 from mesh.entries.automerge_change import Change
 from mesh.entries.wristband_record import record_hash
-from mesh.office.revoke import CutoffPosition, revoke
+from mesh.office.cutoff.plan import CutoffPosition
+from mesh.office.revoke import revoke
 from mesh.replication.anti_entropy import bucket_logs
 from mesh.replication.frontier import Frontier
 from mesh.replication.messages import FrontierPart, Want, encode_message

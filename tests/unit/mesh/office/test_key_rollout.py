@@ -8,10 +8,11 @@ from gateway.office.text.keys import warning_lines
 from mesh.core.chip_keys import derive_secret
 from mesh.core.kinds import Role
 from mesh.office.chip_keys import office_keys
+from mesh.office.devices import retire
 from mesh.office.key_rollout import KeysRefused, read_key_status, rotate, turn_off, turn_on
 from mesh.office.manager import open_manager
 from mesh.office.registry_recovery import recover_from_manager
-from mesh.office.revoke import retire, revoke
+from mesh.office.revoke import revoke
 from mesh.office.venue import OlderDevices, append_edit, build_bootstrap, edit_document
 from mesh.shell.devices.device import open_device
 from mesh.shell.devices.rules_version import announce_rules_version
@@ -73,7 +74,7 @@ async def test_keys_turn_on_only_after_every_device_has_upgraded_and_confirmed_t
         await turn_on(office.directory)
     assert not (await read_key_status(office.directory)).settings.names
 
-    retire(office.directory, "broken")
+    await retire(office.directory, "broken")
     async with open_device(office.path("old")) as device:
         await announce_rules_version(device)
     await office.carry("old")

@@ -12,10 +12,12 @@ from mesh.core.codec import decode_array
 from mesh.core.join import DeviceAssignment, JoinCodeStatus
 from mesh.core.kinds import Lane, Role
 from mesh.limits import FRAME_BYTES_MAX
+from mesh.office.cutoff.plan import CutoffPreset
+from mesh.office.devices import retire
 from mesh.office.join_codes import open_office
 from mesh.office.manager import open_manager
 from mesh.office.registry_recovery import confirm_moved, recover_from_manager, recover_registry
-from mesh.office.revoke import AmbiguousDeviceName, CutoffPreset, retire, revoke
+from mesh.office.revoke import AmbiguousDeviceName, revoke
 from mesh.office.venue import NotIssued, build_bootstrap, enrol
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.authority import AuthorityRestored
@@ -143,7 +145,7 @@ async def test_statement_number_of_the_lost_office_is_not_signed_again(event):
 async def test_recovered_retirement_frees_the_name_for_the_replacement(event):
     event.back_up()
     await event.enrol("Bar A")
-    retire(event.lost, "Bar A")
+    await retire(event.lost, "Bar A")
     second = await event.enrol("Bar A")
     await event.sync()
     assert not (await recover_from_manager(event.office)).name_clashes
@@ -155,7 +157,7 @@ async def test_ambiguous_recovered_name_is_refused(event, monkeypatch):
     monkeypatch.setattr("mesh.office.venue.record_retirements", AsyncMock())
     event.back_up()
     first = await event.enrol("Bar A")
-    retire(event.lost, "Bar A")
+    open_office(event.lost).free_name(first)
     second = await event.enrol("Bar A")
     await build_bootstrap(event.lost)
     await event.sync()

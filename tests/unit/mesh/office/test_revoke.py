@@ -13,14 +13,8 @@ from mesh.core.entry import Position, entry_id
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import sign_revocation
-from mesh.office.revoke import (
-    BadCutoffPosition,
-    CannotRemoveOwnManager,
-    CutoffPosition,
-    CutoffPreset,
-    revoke,
-    rotate_bundle_key,
-)
+from mesh.office.cutoff.plan import BadCutoffPosition, CutoffPosition, CutoffPreset
+from mesh.office.revoke import CannotRemoveOwnManager, revoke, rotate_bundle_key
 from mesh.office.venue import NotIssued, build_bootstrap
 from mesh.shell.devices.device import open_device
 from mesh.shell.devices.sealed_keys import decrypt_keys

@@ -9,7 +9,8 @@ import trio
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.night_mark import NightEvent, NightMark, SignOffType
-from mesh.office.revoke import retire
+from mesh.office.devices import retire
+from mesh.office.join_codes import open_office
 from mesh.office.venue import build_bootstrap
 from mesh.shell.service.night import open_holdings, read_night
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
@@ -93,7 +94,7 @@ def test_every_printed_remedy_runs_and_completes_its_night(office):
     twin = Bar(office.event, "twin")
     a.sell(), old.sell(), a.close(), a.open(), a.sell(), a.close()
     office.receive()
-    retire(office.directory, "Gone")
+    trio.run(retire, office.directory, "Gone")
     tapmesh("venue", "starter", "--venue", office.directory, "--out", "bundle")
 
     ((*show, directory),) = (words for words in remedies(office.report()) if "--dir" in words)
@@ -227,7 +228,7 @@ def test_retirement_of_any_role_is_signed_once_and_survives_a_restore(office, tm
     gate = office.event.venue.device("Gate", Role.GATEWAY)
     write_office(office.event.venue, office.directory, gate)
     office.receive()
-    retire(office.directory, "Gate")  # As an earlier release did, in the registry alone.
+    open_office(office.directory).free_name(gate.certificate)  # As an earlier release did, in the registry alone.
     for _ in range(2):
         trio.run(build_bootstrap, office.directory)
     assert office.signed() == [(SignOffType.RETIRED, 1)]

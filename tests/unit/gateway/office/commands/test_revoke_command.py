@@ -10,8 +10,9 @@ from mesh.cli import main
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.night import CloseBody, NightEndBody, WriteOffBody
+from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset
 from mesh.office.manager import open_manager
-from mesh.office.revoke import CutoffPosition, CutoffPreset, preview_revocation, revoke
+from mesh.office.revoke import preview_revocation, revoke
 from mesh.shell.identity.authority import open_authority
 from mesh.views.night.nights import find_nights
 from mesh.views.wristbands.number import wristband_number

@@ -1,0 +1,69 @@
+"""Sentences and table rows about prices, staff and stock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from gateway.office.text.office_warnings import chip_amount_lines
+from mesh.core.currency import Currency
+from mesh.core.device_name import folded_name
+from mesh.core.text import format_count
+from mesh.entries.catalogue import Catalogue, Product
+from mesh.office.list_import import (
+    DeliveryPreview,
+    PricePreview,
+    StaffPreview,
+)
+from mesh.office.state import OfficeState
+from mesh.views.config.document import VenueConfig
+from mesh.views.lists.catalogue import product_name
+from mesh.views.lists.price_review import product_details
+
+
+def product_row(product: Product, catalogue: Catalogue, currency: Currency) -> tuple[str, ...]:
+    details = product_details(product, catalogue, currency)
+    price, rate, category = currency.format(product.price_minor), details.pop("VAT", ""), details.pop("category", "")
+    more = "; ".join(f"{label} {text}" for label, text in details.items())
+    return str(product.number), product.name, price, rate, category, more
+
+
+def chip_price_lines(preview: PricePreview, config: VenueConfig) -> Iterator[str]:
+    return chip_amount_lines(config, {"the highest price": max(row.price_minor for row in preview.rows)})
+
+
+def describe_staff_changes(preview: StaffPreview) -> Iterator[str]:
+    """Yield a line for each new, changed or removed cashier, without PINs."""
+    previous = {} if preview.before is None else {cashier.number: cashier for cashier in preview.before.cashiers}
+    for cashier, row in zip(preview.after.cashiers, preview.rows, strict=True):
+        old = previous.pop(cashier.number, None)
+        if old is None:
+            yield f"new: {cashier.name}, with {'the PIN from the list' if row.pin else 'a generated PIN'}"
+            continue
+        if old.name != cashier.name:
+            yield f"{cashier.name}: renamed from {old.name!r}"
+        if old.hash != cashier.hash:
+            yield f"{cashier.name}: new PIN from the list"
+    yield from (f"removed: {cashier.name}" for cashier in previous.values())
+
+
+def describe_delivery(delivery: DeliveryPreview) -> str:
+    return f"{format_count(len(delivery.quantities), 'line')} for {', '.join(delivery.bars)}."
+
+
+def movement_rows(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> Sequence[Sequence[str]]:
+    """Return the table of a delivery, starting with its headings."""
+    delivered, rows = office.views.stock.delivered(), [("Bar", "Product", "Before", "Change", "Total delivered")]
+    for (bar, product), quantity in quantities.items():
+        before, name = delivered.get((folded_name(bar), product), 0), product_name(office.views.catalogue, product)
+        rows.append((bar, name, str(before), f"{quantity:+}", str(before + quantity)))
+    return rows
+
+
+def delivered_rows(office: OfficeState) -> list[tuple[str, str, str]]:
+    """Return each bar, product and total quantity delivered."""
+    bars = office.views.stock.bar_names(office.enrolled_bars)
+    delivered = {
+        (bars[bar], product_name(office.views.catalogue, product)): quantity
+        for (bar, product), quantity in office.views.stock.delivered().items()
+    }
+    return [(bar, product, str(quantity)) for (bar, product), quantity in sorted(delivered.items())]

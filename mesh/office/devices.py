@@ -1,0 +1,92 @@
+"""Issue and withdraw join codes, and retire devices.
+
+Each action first updates the registry from the manager's logs, so that it sees what other offices have done, and passes
+what it found to `on_recovery`.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeAlias
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.device_name import check_device_name, plain_name, same_device_name
+from mesh.core.join import DeviceAssignment, roles_problem
+from mesh.errors import LocalError
+from mesh.office.join_codes import InvitationResult, open_office
+from mesh.office.join_server import unused_codes
+from mesh.office.manager import open_manager
+from mesh.office.registry_recovery import RegistryRecovery, recover_from_manager
+from mesh.office.revoke import CannotRemoveOwnManager, resolve_device
+from mesh.office.sign_off import record_retirements
+from mesh.office.state import load_office
+from mesh.office.venue import build_bootstrap
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.lock import StoreInUse
+
+OnRecovery: TypeAlias = Callable[[RegistryRecovery], None]
+
+
+async def issue_codes(
+    venue: Path,
+    assignments: Sequence[DeviceAssignment],
+    on_recovery: OnRecovery = lambda recovery: None,
+    *,
+    valid_s: float | None = None,
+    anew: bool = False,
+) -> list[InvitationResult]:
+    """Issue codes to the listed devices that need one. With `anew`, also replace codes that are still valid."""
+    on_recovery(await recover_from_manager(venue))
+    now_s = time.time()
+    until_s = None if valid_s is None else int(now_s + valid_s)
+    invitations = open_office(venue).invite(assignments, until_s=until_s, now_s=now_s, anew=anew)
+    if any(invitation.gets_zone for invitation in invitations):
+        with suppress(StoreInUse):  # The codes cannot be shown again, and the next publication records the zones.
+            await build_bootstrap(venue)
+    return invitations
+
+
+async def add_device(venue: Path, device: DeviceAssignment) -> list[InvitationResult]:
+    """Issue a code to one device. Unlike a row of a list, it must be new."""
+    name, authority = device.name, open_authority(venue / AUTHORITY_DIRECTORY)
+    if (problem := check_device_name(name)) is not None:
+        raise LocalError(problem)
+    if (problem := roles_problem(device.roles) if device.roles else "choose at least one role") is not None:
+        raise LocalError(problem)
+    if device.zone not in (await load_office(venue)).config.zones:
+        raise LocalError("choose one of the event's zones")
+    if any(same_device_name(name, one.name) for one in unused_codes(authority)):
+        raise LocalError(f"{name} already has an unused code. If it is lost, withdraw it and add the device again")
+    if any(same_device_name(name, one.name) for one in authority.active_devices()):
+        raise LocalError(f"{name} is already enrolled. Choose another name, or retire that device first")
+    return await issue_codes(venue, [device])
+
+
+async def withdraw_code(venue: Path, name: str, on_recovery: OnRecovery = lambda recovery: None) -> None:
+    on_recovery(await recover_from_manager(venue))
+    open_office(venue).withdraw(plain_name(name), time.time())
+
+
+async def retire(
+    venue: Path,
+    name: str,
+    on_recovery: OnRecovery = lambda recovery: None,
+    *,
+    review: Callable[[DeviceCertificate], None] = lambda device: None,
+) -> tuple[DeviceCertificate, bool]:
+    """Release a device's name; its entries stay valid. Return its certificate, and False if already released."""
+    on_recovery(await recover_from_manager(venue))
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    certificate = resolve_device(authority, venue, name, None)
+    if certificate.serial == load_identity(venue / MANAGER_DIRECTORY).certificate.serial:
+        raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is still in use and cannot be retired")
+    review(certificate)
+    is_new = open_office(venue).free_name(certificate)
+    with suppress(StoreInUse):  # The next publication then records the retirement.
+        async with open_manager(venue) as manager:
+            await record_retirements(manager, authority)
+    return certificate, is_new

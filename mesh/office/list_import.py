@@ -1,0 +1,164 @@
+"""Import a price list, a staff list or a delivery from a spreadsheet.
+
+Each action passes what it assumed to `note`, and its preview to `review`, which may raise to stop it. The manager is
+closed meanwhile. With `dry_run`, no file changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from importlib.metadata import entry_points
+from pathlib import Path
+from typing import Final, TypeAlias
+
+import trio
+
+from mesh.core.currency import Currency
+from mesh.core.text import format_count
+from mesh.entries.staff import StaffList
+from mesh.errors import LocalError
+from mesh.office.lists import (
+    build_catalogue,
+    plan_delivery,
+    plan_prices,
+    plan_staff,
+    record_delivery,
+    record_prices,
+    record_staff,
+    stranded_stock_warnings,
+)
+from mesh.office.state import OfficeState, load_office
+from mesh.remedies import (
+    PublishPrices,
+    advise,
+)
+from mesh.spreadsheets.prices import PriceRow, TaxRules, read_prices
+from mesh.spreadsheets.staff import StaffRow, read_staff
+from mesh.spreadsheets.stock import read_stock
+from mesh.views.config.automerge_document import FiscalCountry
+from mesh.views.config.document import VenueConfig
+from mesh.views.lists.bar_names import BarNames
+from mesh.views.lists.price_review import PriceReview, review_prices
+
+PRICES_GROUP: Final = "tapmesh.prices"
+Note: TypeAlias = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class PricePreview:
+    """A valid list that has not been published yet."""
+
+    rows: Sequence[PriceRow]
+    review: PriceReview
+    is_unchanged: bool
+    advice: Sequence[str] = ()
+    """Warnings that need no confirmation."""
+
+    @property
+    def summary(self) -> str:
+        unchanged = f"The price list is unchanged: {format_count(len(self.rows), 'product')}."
+        return unchanged if self.is_unchanged else self.review.summary
+
+
+@dataclass(frozen=True, slots=True)
+class StaffPreview:
+    rows: Sequence[StaffRow]
+    before: StaffList | None
+    after: StaffList
+    is_unchanged: bool
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryPreview:
+    office: OfficeState
+    quantities: Mapping[tuple[str, int], int]
+    """By bar and product number."""
+    bars: Sequence[str]
+    warnings: Sequence[str]
+
+
+def import_prices(
+    venue: Path, data: bytes, note: Note, review: Callable[[PricePreview, VenueConfig], None], *, dry_run: bool = False
+) -> PricePreview:
+    office = trio.run(partial(load_office, venue, read_only=dry_run))
+    review(preview := preview_prices(office, data, note), office.config)
+    if not (dry_run or preview.is_unchanged):
+        trio.run(record_prices, venue, preview.rows)
+    return preview
+
+
+def import_staff(
+    venue: Path, data: bytes, note: Note, review: Callable[[StaffPreview], None], *, dry_run: bool = False
+) -> tuple[StaffPreview, dict[str, str]]:
+    """Return the preview, and the new PINs by name."""
+    rows = read_staff(data, note=note)
+    office = trio.run(partial(load_office, venue, read_only=dry_run))
+    planned, staff = plan_staff(office, rows), office.views.staff
+    review(preview := StaffPreview(rows, staff.current(), planned, staff.rivals() == [planned]))
+    return preview, {} if dry_run or preview.is_unchanged else trio.run(record_staff, venue, rows)[1]
+
+
+def import_delivery(
+    venue: Path,
+    data: bytes,
+    note: Note,
+    review: Callable[[DeliveryPreview], None],
+    *,
+    again: bool,
+    dry_run: bool = False,
+) -> DeliveryPreview | None:
+    """Return None if an identical delivery is already recorded, unless `again` is set."""
+    office = trio.run(partial(load_office, venue, read_only=dry_run))
+    registers, catalogue = office.read_bar_names(), office.views.catalogue.current()
+    if catalogue is None:
+        first = PublishPrices().phrase(": see '{} --help'", "")
+        raise LocalError(advise("there is no price list yet, so nothing was recorded. Publish one first", first))
+    products = {product.name: product.number for product in catalogue.products}
+    spellings = office.views.stock.bar_names([*office.enrolled_bars, *registers])
+    quantities = read_stock(data, products, list(spellings.values()), note=note)
+    if plan_delivery(office, quantities, again=again) is None:
+        return None
+    bars = sorted({bar for bar, _ in quantities})
+    warnings = [f"WARNING: {registers.describe_unknown(bar)}." for bar in bars if bar not in registers]
+    review(preview := DeliveryPreview(office, quantities, bars, warnings))
+    return preview if dry_run or trio.run(partial(record_delivery, venue, quantities, again=again)) else None
+
+
+def preview_prices(office: OfficeState, data: bytes, note: Note) -> PricePreview:
+    """Read a list and compare it with the office's current one. Raises `LocalError` if it cannot be published."""
+    config, bars, current = office.config, office.read_bar_names(), office.views.catalogue.rivals()
+    rows = read_prices(data, config.currency, _fiscal_rules(config.fiscal), note=note)
+    rows = _resolve_bars(rows, bars, note)
+    catalogue = plan_prices(office, rows)
+    review = review_prices(next(iter(current), None), catalogue, config.currency, bars)
+    return PricePreview(rows, review, current == [catalogue], stranded_stock_warnings(office, catalogue))
+
+
+def preview_first_prices(currency: Currency, bar: str, data: bytes, note: Note) -> PricePreview:
+    """Like :func:`preview_prices`, for a stall called `bar` that does not exist yet."""
+    bars = BarNames([bar])
+    rows = _resolve_bars(read_prices(data, currency, note=note), bars, note)
+    catalogue = build_catalogue(rows, current=(), known=())
+    return PricePreview(rows, review_prices(None, catalogue, currency, bars), is_unchanged=False)
+
+
+def _resolve_bars(rows: Sequence[PriceRow], bars: BarNames, note: Note) -> list[PriceRow]:
+    """Return the rows with their bars as enrolled, and report each cell that is not taken literally."""
+    resolved: dict[tuple[str, ...], tuple[str, ...]] = {}
+    for written in dict.fromkeys(row.bars for row in rows):
+        cell = ", ".join(written)
+        names = resolved[written] = bars.parse(cell)
+        if ", ".join(names) != cell:
+            note(f"{cell!r} is read as {', '.join(map(repr, names)) or 'all bars'}.")
+    return [replace(row, bars=resolved[row.bars]) for row in rows]
+
+
+def _fiscal_rules(fiscal: FiscalCountry | None) -> TaxRules:
+    """Load the country's price list rules, so that violations are caught now rather than during a sale."""
+    if fiscal is None:
+        return lambda prices: ()
+    (entry_point,) = entry_points(group=PRICES_GROUP, name=fiscal.value)
+    rules: TaxRules = entry_point.load()
+    return rules
