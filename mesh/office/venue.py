@@ -15,6 +15,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+import trio
+
 from mesh.core.bundle_key import KEY_BYTES, key_id
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.device_name import folded_name
@@ -271,3 +273,8 @@ def accept_response(directory: Path, data: bytes) -> tuple[EnrolmentResponse, in
     response = validate_response(directory, data)
     install_certificate(directory, response)
     return response, import_bootstrap(load_identity(directory), response.starter)
+
+
+def read_config(venue: Path) -> VenueConfig:
+    """Return the office's current venue configuration."""
+    return trio.run(edit_document, venue, ConfigEdit())

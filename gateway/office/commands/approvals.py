@@ -13,7 +13,6 @@ import trio
 from gateway.office.commands.publish import (
     network_options,
     print_registry_update,
-    read_config,
     report_publication,
     sync_with_devices,
 )
@@ -24,6 +23,7 @@ from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.formatting.table import format_table
 from mesh.office.approvals import OpenApproval, list_approvals, release_approvals
+from mesh.office.venue import read_config
 from mesh.shell.system.output import Json
 from mesh.views.wristbands.number import wristband_number
 

@@ -11,7 +11,6 @@ import click
 from rich.console import Console
 
 from gateway.office.commands.plan import split_assignment, with_readers
-from gateway.office.commands.publish import read_config
 from gateway.office.text.office_warnings import FIELD_OPTIONS
 from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
@@ -27,6 +26,7 @@ from mesh.office.planning.plan import BadPlan, VenuePlan, parse_length
 from mesh.office.planning.plan_file import EXAMPLE, read_plan
 from mesh.office.planning.plot import require_plot_file
 from mesh.office.planning.stolen import ChipKind, StolenDeviceExposure
+from mesh.office.venue import read_config
 from mesh.shell.system.files import read_file
 from mesh.views.config.document import VenueConfig
 from mesh.views.membership.chip_keys import KeySettings

@@ -10,7 +10,6 @@ from typing import Any, Final
 import click
 import trio
 
-from gateway.office.commands.publish import read_config
 from gateway.office.text.office_warnings import chip_limit_lines
 from mesh.commands.options import DIRECTORY, track_venue
 from mesh.commands.output import echo, echo_lines, exit_on_error
@@ -22,7 +21,7 @@ from mesh.limits import ALLOWANCE_PERIOD_MAX
 from mesh.office.planning.draft import parse_velocity
 from mesh.office.planning.plan import format_length, parse_length
 from mesh.office.planning.profile import SpendingProfile, suggest
-from mesh.office.venue import edit_document
+from mesh.office.venue import edit_document, read_config
 from mesh.views.config.automerge_document import ConfigEdit
 from mesh.views.config.document import VenueConfig
 

@@ -26,15 +26,13 @@ from mesh.formatting.labels import describe_device
 from mesh.office.ledger_link import THE_LEDGER, LedgerLink, sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
-from mesh.office.venue import build_bootstrap, edit_document
+from mesh.office.venue import build_bootstrap, read_config
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.catch_up import CatchUpReporter
 from mesh.shell.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.shell.system.output import Output
 from mesh.shell.system.services import load_service
-from mesh.views.config.automerge_document import ConfigEdit
-from mesh.views.config.document import VenueConfig
 
 _LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
 """Connection events to suppress: three lines per device would bury the result."""
@@ -100,11 +98,6 @@ class Publication:
             self.warnings += unknown_zone_lines(publishing, config.zones)
         self.warnings += unreached_lines(publishing)
         self.warnings += merge_lines(view, before)
-
-
-def read_config(venue: Path) -> VenueConfig:
-    """Return the office's current venue configuration."""
-    return trio.run(edit_document, venue, ConfigEdit())
 
 
 def _parse_ledger(context: click.Context, option: click.Parameter, text: str | None) -> str | None:

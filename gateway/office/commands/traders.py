@@ -15,7 +15,6 @@ from gateway.office.commands.publish import (
     Publication,
     fetch_entries,
     network_options,
-    read_config,
     report_publication,
     sync_with_devices,
 )
@@ -32,6 +31,7 @@ from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.evidence import check_documents, verify_evidence
 from mesh.office.traders.office import Presentation, TraderOffice, local_day, open_trader_office
+from mesh.office.venue import read_config
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.service.night import open_holdings

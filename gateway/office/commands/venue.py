@@ -14,7 +14,7 @@ from gateway.office.commands.approvals import approvals_command, release_command
 from gateway.office.commands.enrolment import codes, enrol_from_list, root, welcome
 from gateway.office.commands.keys import keys
 from gateway.office.commands.limits import limit_lines, limits_command
-from gateway.office.commands.publish import moved, publish, read_config, sync_registry, warn_if_restored
+from gateway.office.commands.publish import moved, publish, sync_registry, warn_if_restored
 from gateway.office.commands.revoke import retire_command, revoke_command, rotate_command
 from gateway.office.commands.vouchers import vouchers
 from gateway.office.text.keys import describe_setting
@@ -40,6 +40,7 @@ from mesh.office.venue import (
     build_bootstrap,
     create_venue,
     enrol,
+    read_config,
     repeat_response,
 )
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority

@@ -13,10 +13,8 @@ from gateway.guest_page.settings import Organiser, make_settings
 from gateway.office.commands.exposure import estimate_exposure
 from gateway.office.commands.limits import limit_settings, parse_limit_changes
 from gateway.office.commands.plan import with_readers
-from gateway.office.commands.publish import read_config
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
-from gateway.office.pages.devices import key_warnings
-from gateway.office.text.keys import describe_setting, waiting_lines
+from gateway.office.text.keys import describe_setting, key_warnings, waiting_lines
 from gateway.office.text.office_warnings import chip_limit_lines
 from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import SELLING, Role
@@ -28,7 +26,7 @@ from mesh.office.planning.exposure_report import BOUND, explain, explain_theft
 from mesh.office.seller import seller_changes, vat_number_warning
 from mesh.office.settings import SettingsChange, change_settings, parse_cap
 from mesh.office.state import load_office
-from mesh.office.venue import edit_document
+from mesh.office.venue import edit_document, read_config
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, FiscalCountry
 from mesh.views.config.document import VenueConfig

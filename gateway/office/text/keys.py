@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from mesh.commands.unpublished import office_command
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chip_keys import LAST_GENERATION
 from mesh.core.text import format_count
 from mesh.formatting.table import format_table
 from mesh.office.key_rollout import KeyHolder, KeyStatus, Readiness
+from mesh.remedies import RotateKey, advise
 from mesh.views.membership.chip_keys import KeySettings
 
 _READINESS: Final = {
@@ -56,23 +56,33 @@ def waiting_lines(status: KeyStatus, verdict: str) -> Iterator[str]:
     yield "If one may have been stolen, run 'tapmesh venue revoke'. If it was destroyed, run 'tapmesh venue retire'."
 
 
-def warning_lines(status: KeyStatus, venue: Path) -> Iterator[str]:
-    """Say what revoked devices can still do with their wristband keys, and what the operator can do about it."""
-    settings, rotate = status.settings, office_command(venue, "venue", "keys", "rotate")
+def key_warnings(status: KeyStatus, venue: Path) -> list[str]:
+    """Return paragraphs on what revoked devices can still do with their wristband keys, and what to do about it."""
+    settings, warnings = status.settings, []
     if status.stolen_tills:
-        yield f"WARNING: all five wristband keys were sent to {_names(status.stolen_tills)} (revoked)."
-        yield "  A thief can read, copy, roll back, erase or lock any keyed wristband within reach, until the event"
-        yield f"  ends. No rotation prevents that. {_STILL_APPLIES}"
+        warnings.append(
+            f"WARNING: all five wristband keys were sent to {_names(status.stolen_tills)} (revoked).\n"
+            "  A thief can read, copy, roll back, erase or lock any keyed wristband within reach, until the event\n"
+            f"  ends. No rotation prevents that. {_STILL_APPLIES}"
+        )
     if status.stolen_readers:
-        yield f"WARNING: key generation {settings.distributed} was sent to {_names(status.stolen_readers)} (revoked)."
-        yield "  A thief can read, copy, roll back, erase or lock keyed wristbands within reach."
+        risk = (
+            f"WARNING: key generation {settings.distributed} was sent to {_names(status.stolen_readers)} (revoked).\n"
+            "  A thief can read, copy, roll back, erase or lock keyed wristbands within reach.\n  "
+        )
+        advice = f"All three rotations have been used. {_STILL_APPLIES}"
         if status.rotations_left:
-            yield f"  Rotations left: {_rotations_left(status)}. Revoke every missing device, then run:"
-            yield f"  {rotate}"
-        else:
-            yield f"  All three rotations have been used. {_STILL_APPLIES}"
+            rotate = RotateKey().phrase("run:\n  {}", "rotate the key in Settings.", venue=venue)
+            advice = advise(f"Rotations left: {_rotations_left(status)}. Revoke every missing device, then ", rotate)
+        warnings.append(advise(risk, advice))
     elif settings.distributed > max(settings.active, 1):
-        yield f"A revoked reader's key works until the rotation is finished with: {rotate}"
+        rotate = RotateKey().phrase("with: {}", "in Settings.", venue=venue)
+        warnings.append(advise("A revoked reader's key works until the rotation is finished ", rotate))
+    return warnings
+
+
+def warning_lines(status: KeyStatus, venue: Path) -> list[str]:
+    return [line for warning in key_warnings(status, venue) for line in warning.split("\n")]
 
 
 def _rotations_left(status: KeyStatus) -> str:
