@@ -1,5 +1,6 @@
 """`tapmesh office` in a thread of this process, and a client that fills in its forms as a browser would."""
 
+import re
 import threading
 import time
 from contextlib import closing, contextmanager
@@ -13,6 +14,13 @@ from gateway.office.office import Office
 from mesh.office.join_server import JoinServerOptions
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from tests.support.deadline import DEADLINE_S
+
+COMMAND_ONLY = (
+    "board setup|cases credit-top-up|device load|doctor|fiscal status|gateway dead-letters|guest-page run|log |office|"
+    "payouts (confirm|erase|cancel .*--not-submitted)|plan|settlement (show|summary)|status|traders verify|"
+    "venue (release|revoke --(list|help|exclude-payouts))|wristband personalise"
+)
+"""What the office cannot do. Every page that a test opens is checked for any other command."""
 
 
 class Document(HTMLParser):
@@ -86,6 +94,9 @@ class OfficeBrowser:
         while 'id="working"' in (document := Document(response)).html:
             assert time.monotonic() < deadline, document.text
             response = self.http.get(response.url)
+        assert not (command := re.search(rf"\btapmesh (?!{COMMAND_ONLY}|tapmesh )[a-z].{{,60}}", document.text)), (
+            command[0]
+        )
         return document
 
 

@@ -160,3 +160,20 @@ def test_retiring_a_ledger_warns_that_it_must_be_revoked(browser, venue):
     assert "do not count as settled until you run: tapmesh venue revoke" in " ".join(
         tapmesh(venue, "venue", "retire", "Ledger").split()
     )
+
+
+def test_refusals_have_buttons_instead_of_commands(browser):
+    assert "/lists#bars" in browser.get("/devices/remove?device=Nobody").links
+    refused = browser.submit(browser.get("/lists"), "/lists/stock", list=b"bar,product,number\nBar A,Beer,48\n")
+    assert "Publish one first. Upload a price list" in refused.text
+
+
+def test_page_retires_a_device_that_only_the_logs_know(browser, venue):
+    before = set((venue / "authority/issued").iterdir())
+    enrol(venue, "Bar A")
+    page = browser.get("/devices/remove?device=Bar+A")
+    with browser.office.sync.paused():
+        (certificate,) = set((venue / "authority/issued").iterdir()) - before
+        certificate.unlink()  # As if another office had enrolled it.
+        preview = browser.submit(page, "/devices/retire")
+    assert "Bar A is retired" in browser.confirm(preview).text
