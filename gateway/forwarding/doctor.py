@@ -87,7 +87,7 @@ def _describe_ledger(plan: UpstreamPlan) -> list[Diagnosis]:
 
 def _describe_downloads(device: ExaminedDevice, running: list[dict[str, Any]]) -> Iterator[Diagnosis]:
     settings = device.settings
-    is_metered = not isinstance(settings, LocalError) and settings.value("metered") and not settings.is_off("metered")
+    is_metered = not isinstance(settings, LocalError) and settings.is_on("metered")
     if is_metered or any(status.get("omitted") for status in running):
         text = "the uplink is metered: a copy of a wristband that paid at another site can pay here until it is blocked"
         yield Diagnosis(_NAME, Severity.REMARK, text, "set metered = false if the data plan allows it")

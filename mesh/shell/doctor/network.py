@@ -93,7 +93,7 @@ def check_network(device: ExaminedDevice) -> list[Diagnosis]:
     )
     revoked = () if isinstance(device.stored, TapmeshError) else device.stored.revocations.serials()
     zone = program_status(device).get("zone") or _configured_zone(device, settings.text("zone"), identity)
-    zone_bound = bool(settings.value("separate_zones")) and not settings.is_off("separate_zones")
+    zone_bound = settings.is_on("separate_zones")
     prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, device), zone_bound=zone_bound)
     problem = no_network_reason(local_addresses, interfaces)
     try:

@@ -132,6 +132,10 @@ class DeviceSettings:
         value = self.value(key)
         return value is False or (isinstance(value, str) and value.lower() in _FALSE_WORDS)
 
+    def is_on(self, key: str) -> bool:
+        """Return True if a boolean setting is set and not false."""
+        return bool(self.value(key)) and not self.is_off(key)
+
     def by_parameter(self) -> dict[str, SettingValue]:
         """Return the values by click parameter name. Repeatable options always get a list."""
         return {
