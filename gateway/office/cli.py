@@ -28,7 +28,8 @@ from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_hea
 from mesh.shell.system.output import Output
 
 LOOPBACK: Final = "127.0.0.1"
-DEFAULT_PORT: Final = 7480
+DEFAULT_PORT: Final = 7470
+"""Differs from the port of a register's screen, which may start later on the same machine."""
 NEW_EVENT_DIRECTORY: Final = Path("event")
 _PORT: Final = click.IntRange(0, 65_535)
 
@@ -37,7 +38,9 @@ _PORT: Final = click.IntRange(0, 65_535)
 @click.option(
     "--venue", type=DIRECTORY, help="Event directory, existing or new [default: the event here, or else ./event]."
 )
-@click.option("--port", type=_PORT, default=DEFAULT_PORT, show_default=True, help="Port of the pages; 0 for any.")
+@click.option(
+    "--port", type=_PORT, help=f"Port of the pages; 0 for any [default: {DEFAULT_PORT}, or any if it is taken]."
+)
 @click.option(
     "--join-port", type=_PORT, default=WELCOME_PORT, show_default=True, help="Port for joining devices; 0 for any."
 )
@@ -45,7 +48,7 @@ _PORT: Final = click.IntRange(0, 65_535)
 @click.option("--json", "as_json", is_flag=True, help="Print the address as a JSON line.")
 def office(
     venue: Path | None,
-    port: int,
+    port: int | None,
     join_port: int,
     peers: tuple[Endpoint, ...],
     interface: str | None,
@@ -90,7 +93,7 @@ def _choose_directory(venue: Path | None) -> Path:
     return venue
 
 
-async def _serve_until_signal(state: Office, port: int, announce: Callable[[str], None]) -> None:
+async def _serve_until_signal(state: Office, port: int | None, announce: Callable[[str], None]) -> None:
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
         async with trio.open_nursery() as nursery:
             announce(await nursery.start(serve_office, state, port))
@@ -98,15 +101,21 @@ async def _serve_until_signal(state: Office, port: int, announce: Callable[[str]
             nursery.cancel_scope.cancel()
 
 
-async def serve_office(state: Office, port: int, *, task_status: trio.TaskStatus[str]) -> None:
+async def serve_office(state: Office, port: int | None, *, task_status: trio.TaskStatus[str]) -> None:
     """Serve until cancelled. `task_status` receives the address, with its token."""
     state.open_if_created()
-    try:
-        listeners = await trio.open_tcp_listeners(port, host=LOOPBACK)
-    except OSError as error:
-        raise LocalError(f"cannot listen on port {port} ({error.strerror}). Choose another with --port") from error
+    listeners = await _listen(port)
     port = listeners[0].socket.getsockname()[1]
     access = Access(port)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(OfficeServer(state, ROUTES, access, nursery).serve, listeners)
         task_status.started(f"http://{LOOPBACK}:{port}/#{access.token}")
+
+
+async def _listen(port: int | None) -> list[trio.SocketListener]:
+    try:
+        return await trio.open_tcp_listeners(DEFAULT_PORT if port is None else port, host=LOOPBACK)
+    except OSError as error:
+        if port is None:
+            return await _listen(0)
+        raise LocalError(f"cannot listen on port {port} ({error.strerror}). Choose another with --port") from error
