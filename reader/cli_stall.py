@@ -16,13 +16,14 @@ from click.core import ParameterSource
 from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.options import DIRECTORY, FILE
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.seller import seller_options
+from mesh.commands.venue_settings import setting_options
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import ProgramOptions, metrics_option
 from mesh.shell.service.settings import BY_PARAMETER, read_settings
 from mesh.shell.system.output import Json, Output
 from mesh.views.config.seller import SELLER_OPTIONS
+from mesh.views.config.settings import settings_in
 from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType
 
 _DEFAULT_CURRENCY: Final = "EUR"
@@ -56,7 +57,7 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
     help="Smallest coin, to which cash payments are rounded, for example 0.05; or 'none' [default: depends on "
     "the currency].",
 )
-@seller_options
+@setting_options(*settings_in("seller"))
 @click.option("--card-terminal", type=CardTerminalType(), help="Bank card terminal: its address, or 'by hand'.")
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)

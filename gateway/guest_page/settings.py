@@ -16,6 +16,7 @@ from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.errors import LocalError, PeerError
 from mesh.office.payouts.guest_page import claim_key, office_token
 from mesh.office.state import OfficeState
+from mesh.remedies import Publish, advise, option
 from mesh.shell.devices.sealed_keys import load_wristband_mac_key
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
@@ -78,13 +79,12 @@ def make_settings(office: OfficeState, organiser: Organiser) -> PageSettings:
     """Derive the page's keys at the office, or raise `LocalError` if the event has no access codes."""
     authority, config = open_authority(office.venue / AUTHORITY_DIRECTORY), office.config
     if not config.has_access_codes:
-        raise BadPageSettings(
-            f"{config.name} was created by a version without a sealed wristband key, so it has no access codes. "
-            "Collect the guests' claims in a spreadsheet instead: see 'tapmesh payouts --help'"
-        )
+        problem = f"{config.name} was created by a version without a sealed wristband key, so it has no access codes"
+        where = option("'tapmesh payouts --help'", "the Payouts page")
+        raise BadPageSettings(advise(problem, ". Collect the guests' claims in a spreadsheet instead: see ", where))
     mac_key = load_wristband_mac_key(load_identity(office.venue / MANAGER_DIRECTORY), office.views, config)
     if mac_key is None:
-        raise BadPageSettings("this office has not received the wristband key: run 'tapmesh venue publish' first")
+        raise BadPageSettings(advise("this office has not received the wristband key: ", Publish(), " first"))
     token_hash = hashlib.sha256(office_token(authority).encode()).digest()
     public_key = claim_key(authority).public_key
     return PageSettings(authority.root, derive_access_key(mac_key), public_key, token_hash, organiser)

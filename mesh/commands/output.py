@@ -18,11 +18,11 @@ from typing import Final, NoReturn
 
 import click
 
+from mesh.core.text import LINE_CHARS
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
 from mesh.shell.system.interrupts import repeat_lost_interrupts
 from mesh.shell.system.output import report_fatal_error
 
-LINE_CHARS: Final = 100
 EXIT_LOCAL: Final = 2
 EXIT_PEER: Final = 3
 EXIT_STORAGE: Final = 4

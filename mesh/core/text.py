@@ -7,6 +7,7 @@ import re
 import unicodedata
 from typing import Final
 
+LINE_CHARS: Final = 100
 _UTF_16: Final = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 _LINES: Final = {
     "utf-8": re.compile(rb"([^\n]*)\n"),

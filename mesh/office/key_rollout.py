@@ -24,6 +24,7 @@ from mesh.errors import LocalError
 from mesh.office.chip_keys import derive_secrets, distribute_chip_keys, key_recipients
 from mesh.office.manager import open_manager
 from mesh.office.venue import NoDocument, OlderDevices, append_edit
+from mesh.remedies import Retire, Revoke, advise, option
 from mesh.shell.devices.device import Device
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.views.config.automerge_document import ConfigEdit
@@ -174,7 +175,7 @@ async def rotate(venue: Path) -> RolloutStep:
         if status.stolen_readers and status.rotations_left:
             has_changed = await _set(manager, key_generation_sent=status.settings.distributed + 1)
         elif status.settings.distributed <= max(status.settings.active, 1):
-            raise KeysRefused(f"{_why_not_rotated(status)}. Nothing was changed")
+            raise KeysRefused(advise(_why_not_rotated(status), ". Nothing was changed"))
         has_changed |= await distribute_chip_keys(manager, authority)
         status = key_status(manager, authority)
         if not status.waiting:
@@ -193,18 +194,18 @@ def _why_not_rotated(status: KeyStatus) -> str:
     if status.stolen_tills:
         names = ", ".join(device.name for device in status.stolen_tills)
         return f"a rotation would not help: a till has every key generation, and so has the revoked {names}"
-    return (
-        f"no revoked device has key generation {status.settings.distributed}, so there is nothing to rotate. If a "
-        "reader was stolen, first run 'tapmesh venue revoke'"
-    )
+    problem = f"no revoked device has key generation {status.settings.distributed}, so there is nothing to rotate"
+    return advise(problem, ". If a reader was stolen, first ", Revoke())
 
 
 def _require_upgraded(status: KeyStatus) -> None:
     if names := [holder.device.name for holder in status.holders if holder.readiness is Readiness.NOT_UPGRADED]:
         raise OlderDevices(
-            f"these devices have not reported a version that supports keyed wristbands: {', '.join(names)}. Nothing "
-            "was changed. Update them, start them once, and repeat this command on their network or after a courier "
-            "has been there. For a device that is permanently gone, run 'tapmesh venue retire'"
+            f"these devices have not reported a version that supports keyed wristbands: {', '.join(names)}. "
+            "Nothing was changed. Update them, start them once, and ",
+            option("repeat this command", "try again"),
+            " on their network or after a courier has been there. For a device that is permanently gone, ",
+            Retire(),
         )
 
 

@@ -5,23 +5,24 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.core.device_name import plain_name
+from mesh.core.currency import Currency
 from mesh.core.siret import SIREN_DIGITS, BadBusinessNumber, parse_siret, parse_vat_number
 from mesh.errors import LocalError
-from mesh.limits import SELLER_TEXT_CHARS_MAX
-from mesh.views.config.automerge_document import NO_FISCAL, is_seller_text
+from mesh.views.config.automerge_document import NO_FISCAL
 from mesh.views.config.document import VenueConfig
 from mesh.views.config.seller import SELLER_OPTIONS
+from mesh.views.config.settings import SETTINGS
 
 
 class BadSellerDetails(LocalError):
-    """A seller detail is invalid, or contradicts another."""
+    """A seller detail contradicts another, or fiscal mode."""
 
 
-def seller_changes(typed: Mapping[str, str | None], config: VenueConfig | None) -> dict[str, Any]:
+def seller_changes(typed: Mapping[str, str | None], currency: Currency, config: VenueConfig | None) -> dict[str, Any]:
     """Return the normalised fields that change, or raise `LocalError`. A new event has no `config` yet."""
     current = {field: getattr(config, field, None) or "" for field in SELLER_OPTIONS}
-    new = current | {field: _parse(field, text) for field, text in typed.items() if text is not None}
+    given = {field: text for field in current if (text := typed.get(field)) is not None}
+    new = current | {field: _normalise(field, SETTINGS[field].parse(currency, text)) for field, text in given.items()}
     siret, vat_number = new["siret"], new["vat_number"]
     if siret and _is_french(vat_number) and siret[:SIREN_DIGITS] != vat_number[-SIREN_DIGITS:]:
         raise BadSellerDetails(
@@ -60,12 +61,7 @@ def _is_french(vat_number: str) -> bool:
     return True
 
 
-def _parse(field: str, typed: str) -> str:
-    text = plain_name(" ".join(typed.split()))
-    if not is_seller_text(text):
-        raise BadSellerDetails(
-            f"{SELLER_OPTIONS[field]} takes at most {SELLER_TEXT_CHARS_MAX} printable characters; nothing was changed"
-        )
+def _normalise(field: str, text: str) -> str:
     if text and field == "vat_number":
         from mesh.office.vat_number import normalise_vat_number  # noqa: PLC0415 - stdnum is slow to import
 

@@ -4,49 +4,48 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from mesh.core.access_code import parse_page_address
-from mesh.core.cash_rounding import default_increment, parse_increment
+from mesh.core.cash_rounding import default_increment
+from mesh.core.certificate import VenueRoot
 from mesh.core.currencies import known_currency
-from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
-from mesh.core.ledger_address import parse_ledger_address
 from mesh.entries.rules import RULES_REISSUE_CODE
 from mesh.errors import LocalError
-from mesh.office.seller import require_fiscal_vat_number
-from mesh.office.venue import allow_small_chips, devices_in_zones, edit_document, pin_default_zone, upgrade_rules
-from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
+from mesh.office.location import remember_venue
+from mesh.office.seller import require_fiscal_vat_number, seller_changes
+from mesh.office.venue import (
+    allow_small_chips,
+    create_venue,
+    devices_in_zones,
+    edit_document,
+    pin_default_zone,
+    upgrade_rules,
+)
+from mesh.remedies import Refusal, UseNewestRules, advise
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from mesh.views.config.document import VenueConfig
 from mesh.views.config.override_pin import new_override_pin
+from mesh.views.config.seller import SELLER_OPTIONS
+from mesh.views.config.settings import CASH_ROUNDING, FISCAL, PER_TAP_CAP, settings_in
 
 _NAMES_MAX: Final = 5
-
-
-class ZeroCap(LocalError):
-    """The per-tap cap is zero, which would decline every sale."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettingsChange:
     """None keeps a setting. `tapmesh venue edit --help` describes them."""
 
-    cap: str | None = None
-    rounding: str | None = None
-    large_top_up: str | None = None
+    typed: Mapping[str, str | None] = field(default_factory=dict)
+    """The input for declared settings (:mod:`mesh.views.config.settings`), by key."""
     added_zones: tuple[str, ...] = ()
     removed_zones: tuple[str, ...] = ()
     courier_zones: tuple[tuple[str, int], ...] = ()
-    fiscal: str | None = None
-    guest_page: str | None = None
-    ledger: str | None = None
     reissue_code: bool | None = None
     allow_ntag: bool = False
     newest_rules: bool = False
-    seller: Mapping[str, str] = field(default_factory=dict)
-    """The seller's details that change, already validated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,27 +61,29 @@ class ChangedSettings:
 def new_event_fields(name: str, currency: str, zones: Iterable[str], cap: str, rounding: str | None) -> ConfigFields:
     """Return the configuration for `create_venue`, or raise `LocalError`."""
     money = known_currency(currency)
-    cap_minor = parse_cap(money, cap)
-    increment = default_increment(money) if rounding is None else parse_increment(rounding, money)
+    cap_minor = PER_TAP_CAP.parse(money, cap)
+    increment = default_increment(money) if rounding is None else CASH_ROUNDING.parse(money, rounding)
     names = tuple(map(plain_name, zones))
     return ConfigFields(name, money.code, money.exponent, names, cap_minor, b"", b"", cash_rounding_minor=increment)
 
 
-def parse_cap(currency: Currency, text: str) -> int:
-    cap_minor = currency.parse(text)
-    if cap_minor == 0:
-        raise ZeroCap(f"--per-tap-cap {text} would decline every sale; nothing was changed. Use an amount above zero")
-    return cap_minor
+async def create_event(
+    directory: Path, name: str, currency: str, zones: Iterable[str], typed: Mapping[str, str | None], **options: Any
+) -> VenueRoot:
+    """Create an event and make it the default one. `typed` has settings by key; `options` are for `create_venue`."""
+    fields = new_event_fields(name, currency, zones, typed[PER_TAP_CAP.key] or "", typed.get(CASH_ROUNDING.key))
+    seller = seller_changes(typed, known_currency(currency), None)
+    root = await create_venue(directory, fields=replace(fields, **seller), **options)
+    remember_venue(directory)
+    return root
 
 
 async def change_settings(venue: Path, change: SettingsChange) -> ChangedSettings:
     """Record a change in the manager's log, or raise `LocalError`."""
-    fields: dict[str, Any] = dict(change.seller)
+    fields: dict[str, Any] = {}
     # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
-    if {change.cap, change.rounding, change.fiscal, change.large_top_up, change.guest_page, change.ledger} != {None}:
-        fields |= _changed_fields(change, await edit_document(venue, ConfigEdit()))
-    if change.seller or change.fiscal is not None:
-        require_fiscal_vat_number(await edit_document(venue, ConfigEdit()), change.fiscal, change.seller)
+    if typed := {key: text for key, text in change.typed.items() if text is not None}:
+        fields = _changed_fields(typed, await edit_document(venue, ConfigEdit()))
     if change.allow_ntag:
         await allow_small_chips(venue)
     if change.newest_rules:
@@ -122,29 +123,18 @@ def _describe_removal(listed: Sequence[str]) -> str:
     )
 
 
-def _changed_fields(change: SettingsChange, config: VenueConfig) -> dict[str, object]:
+def _changed_fields(typed: Mapping[str, str], config: VenueConfig) -> dict[str, Any]:
     """Omit optional fields that keep their value, so that they are not added to venues that do not need them."""
-    currency, fields = config.currency, dict[str, object]()
-    if change.guest_page is not None:
-        fields["guest_page"] = parse_page_address(change.guest_page) if change.guest_page else ""
-    if change.ledger is not None:
-        fields["ledger"] = parse_ledger_address(change.ledger) if change.ledger.strip() else ""
-    if change.cap is not None:
-        fields["per_tap_cap_minor"] = parse_cap(currency, change.cap)
-    if change.rounding is not None:
-        fields["cash_rounding_minor"] = parse_increment(change.rounding, currency)
-    if change.large_top_up is not None:
-        fields["confirm_top_up_minor"] = currency.parse(change.large_top_up)
-    if change.fiscal is not None:
-        fields["fiscal"] = change.fiscal
-    current = {
-        "guest_page": config.guest_page or "",
-        "ledger": config.ledger or "",
-        "cash_rounding_minor": config.cash_rounding_minor,
-        "confirm_top_up_minor": config.confirm_top_up_minor,
-        "fiscal": NO_FISCAL if config.fiscal is None else config.fiscal.value,
-    }
-    return {name: value for name, value in fields.items() if value != current.get(name)}
+    seller = seller_changes(typed, config.currency, config) if typed.keys() & SELLER_OPTIONS else {}
+    fields = {}
+    for setting in settings_in():
+        if setting.key in typed and setting.key not in SELLER_OPTIONS:
+            value = setting.parse(config.currency, typed[setting.key])
+            if value != setting.value(config) or setting == PER_TAP_CAP:
+                fields[setting.key] = value
+    if seller or FISCAL.key in typed:
+        require_fiscal_vat_number(config, typed.get(FISCAL.key), seller)
+    return seller | fields
 
 
 def _override_pin(config: VenueConfig, *, on: bool) -> tuple[str, bytes | None]:
@@ -154,7 +144,6 @@ def _override_pin(config: VenueConfig, *, on: bool) -> tuple[str, bytes | None]:
     if not config.has_access_codes:
         raise LocalError("this event has no access codes, because an older version created it. Nothing was changed")
     if config.rules < RULES_REISSUE_CODE:
-        raise LocalError(
-            "older tills would not ask for the code: update them, and add --newest-rules. Nothing was changed"
-        )
+        upgrade = advise("update them, and ", UseNewestRules().phrase("add --newest-rules"))
+        raise Refusal("older tills would not ask for the code: ", upgrade, ". Nothing was changed")
     return new_override_pin(secrets.token_bytes)

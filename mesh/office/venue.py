@@ -32,6 +32,7 @@ from mesh.office.chip_keys import distribute_chip_keys
 from mesh.office.join_codes import open_office, read_code_records
 from mesh.office.manager import open_manager
 from mesh.office.sign_off import record_retirements
+from mesh.remedies import Publish, Refusal, Retire
 from mesh.shell.devices.device import Device, QuotaExhausted, open_device
 from mesh.shell.devices.key_distribution import distribute_missing_keys, publish_wristband_key
 from mesh.shell.identity.authority import (
@@ -73,7 +74,7 @@ class HasRules(LocalError):
     """The event already uses the newest accounting rules."""
 
 
-class OlderDevices(LocalError):
+class OlderDevices(Refusal):
     """Some selling devices have not announced support for the newest accounting rules."""
 
 
@@ -258,9 +259,10 @@ async def upgrade_rules(venue: Path) -> None:
         names = ", ".join(certificate.name for certificate in behind[RULES_LATEST])
         raise OlderDevices(
             f"these devices are not known to run this version: {names}. They would keep using the old accounting "
-            "rules, so nothing was changed. Update them, including any settlement service on a gateway. Start them, "
-            "sync this office with them ('tapmesh venue publish'), then try again. For a device that is permanently "
-            "gone, run 'tapmesh venue retire'"
+            "rules, so nothing was changed. Update them, including any settlement service on a gateway. Start them",
+            Publish().phrase(", sync this office with them ('{}')", " on this network"),
+            ", then try again. For a device that is permanently gone, ",
+            Retire(),
         )
     await edit_document(venue, ConfigEdit(rules=max(supported)))
 

@@ -239,7 +239,7 @@ async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
 
 async def change_seller(directory: Path, details: Mapping[str, str]) -> None:
     """Set validated seller details. Idempotent: repeat it after an interruption."""
-    await change_settings(directory / OFFICE, SettingsChange(seller=details))
+    await change_settings(directory / OFFICE, SettingsChange(typed=details))
     await _update_register(directory)
 
 

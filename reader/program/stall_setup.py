@@ -55,7 +55,7 @@ def create_stall(directory: Path, setup: StallSetup, default_currency: str, dial
         )
     name, currency = plain_name(setup.name), known_currency(setup.currency or default_currency)
     increment = default_increment(currency) if setup.rounding is None else parse_increment(setup.rounding, currency)
-    seller = seller_changes(setup.seller, None)
+    seller = seller_changes(setup.seller, currency, None)
     check_new_stall(directory, name)
     products: Sequence[PriceRow] = ()
     if setup.prices is not None:
@@ -97,7 +97,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
             "currency, create a new stall in another directory"
         )
     increment = None if setup.rounding is None else parse_increment(setup.rounding, currency)
-    seller = seller_changes(setup.seller, office.config)
+    seller = seller_changes(setup.seller, currency, office.config)
     if data is not None:
         preview = preview_prices(office, data, dialogue.note)
         dialogue.review_prices(preview)

@@ -18,7 +18,7 @@ from gateway.office.commands.publish import (
     sync_with_devices,
     warn_if_restored,
 )
-from gateway.office.text.keys import holder_lines, setting_lines, waiting_lines, warning_lines
+from gateway.office.text.keys import describe_waiting, holder_lines, key_warnings, setting_lines
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.formatting.table import join_sections
@@ -41,7 +41,7 @@ def show(venue: Path) -> None:
     with exit_on_error():
         status = trio.run(read_key_status, venue)
         warn_if_restored(venue)
-    echo_lines(join_sections(setting_lines(status), holder_lines(status.holders), warning_lines(status, venue)))
+    echo_lines(join_sections(setting_lines(status), holder_lines(status.holders), key_warnings(status, venue)))
 
 
 @keys.command()
@@ -114,8 +114,8 @@ def _roll_out(
 
     step = key_rollout.roll_out(venue, advance, sync)
     publication = publications[-1] if publications else None
-    waiting = () if step.is_complete else waiting_lines(step.status, pending)
-    echo_lines(join_sections(waiting, setting_lines(step.status), warning_lines(step.status, venue)))
+    waiting = () if step.is_complete else [describe_waiting(step.status, pending)]
+    echo_lines(join_sections(waiting, setting_lines(step.status), key_warnings(step.status, venue)))
     echo("")
     if publication is None:
         echo("No reader or till is enrolled yet: each gets its keys when it joins.")

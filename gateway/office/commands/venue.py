@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -13,32 +12,27 @@ import trio
 from gateway.office.commands.approvals import approvals_command, release_command
 from gateway.office.commands.enrolment import codes, enrol_from_list, root, welcome
 from gateway.office.commands.keys import keys
-from gateway.office.commands.limits import limit_lines, limits_command
+from gateway.office.commands.limits import limits_command
 from gateway.office.commands.publish import moved, publish, sync_registry, warn_if_restored
 from gateway.office.commands.revoke import retire_command, revoke_command, rotate_command
 from gateway.office.commands.vouchers import vouchers
-from gateway.office.text.keys import describe_setting
 from gateway.office.text.office_warnings import chip_limit_lines
+from gateway.office.text.settings import configuration_lines, optional_setting_lines
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.commands.seller import describe_seller, seller_options
-from mesh.core.cash_rounding import NO_ROUNDING
+from mesh.commands.venue_settings import setting_options
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.join import roles_problem
 from mesh.core.kinds import Role
-from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
 from mesh.formatting.labels import describe_device, format_entries
 from mesh.formatting.table import format_table
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
-from mesh.office.location import remember_venue
-from mesh.office.seller import seller_changes
-from mesh.office.settings import SettingsChange, change_settings, new_event_fields
+from mesh.office.settings import SettingsChange, change_settings, create_event
 from mesh.office.venue import (
     accept_response,
     build_bootstrap,
-    create_venue,
     enrol,
     read_config,
     repeat_response,
@@ -48,12 +42,9 @@ from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_reques
 from mesh.shell.service.notice_text import roles_text
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.config.automerge_document import NO_FISCAL, FiscalCountry
-from mesh.views.config.document import VenueConfig
-from mesh.views.membership.chip_keys import KeySettings
+from mesh.views.config.settings import CASH_ROUNDING, PER_TAP_CAP, settings_in
 
 _ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
-_ROUNDING_HELP = "Round cash payments to this amount, for example 0.05, or 'none'"
 _ROLES = click.option(
     "--role",
     "roles",
@@ -92,24 +83,15 @@ venue.add_command(release_command)
 @click.option("--name", required=True, help="Event name.")
 @click.option("--currency", default="EUR", show_default=True, help="ISO 4217 currency code.")
 @_ZONES
-@click.option("--per-tap-cap", "cap", required=True, help="Maximum amount per tap, for example 50 or 49.50.")
-@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP} [default: depends on the currency].")
+@setting_options(PER_TAP_CAP._replace(help="Maximum amount per tap, for example 50 or 49.50."), required=True)
+@setting_options(CASH_ROUNDING._replace(default="depends on the currency"))
 @click.option("--manager", default="manager", show_default=True, help="Name of the first manager's device.")
 @click.option(
     "--test-event", "is_test", is_flag=True, help="Permanently mark this as a test event; see 'tapmesh selftest'."
 )
-@seller_options
+@setting_options(*settings_in("seller"))
 def init(
-    directory: Path,
-    name: str,
-    currency: str,
-    zones: tuple[str, ...],
-    cap: str,
-    rounding: str | None,
-    manager: str,
-    *,
-    is_test: bool,
-    **seller: str | None,
+    directory: Path, name: str, currency: str, zones: tuple[str, ...], manager: str, *, is_test: bool, **typed: Any
 ) -> None:
     """Create an event in the new directory DIRECTORY.
 
@@ -117,16 +99,15 @@ def init(
     and keep it secret: you need it to enrol and revoke devices, and anyone who has a copy can do the same.
     """
     with exit_on_error():
-        fields = replace(new_event_fields(name, currency, zones, cap, rounding), **seller_changes(seller, None))
-        root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
+        root = trio.run(
+            partial(create_event, directory, name, currency, zones, typed, manager=manager, is_test=is_test)
+        )
         config = read_config(directory)
-    remember_venue(directory)
     echo(f"Created the event {name!r} in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
     echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}. Zones: {', '.join(sorted(config.zones))}.")
-    echo_lines(_rounding_lines(config))
-    echo_lines(describe_seller(config))
+    echo_lines(optional_setting_lines(config))
     echo_lines(chip_limit_lines(config))
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
@@ -260,16 +241,9 @@ def starter_command(venue: Path, out: Path) -> None:
 
 @venue.command()
 @venue_option
-@click.option("--per-tap-cap", "cap", help="Maximum amount per tap.")
-@click.option("--cash-rounding", "rounding", help=f"{_ROUNDING_HELP}.")
-@click.option(
-    "--confirm-top-up-above",
-    "large_top_up",
-    metavar="AMOUNT",
-    help="Top-ups above this amount need a confirmation on the touch screen [default: twice the per-tap cap].",
-)
-@click.option("--add-zone", "added", multiple=True, help="Add a zone; repeatable.")
-@click.option("--remove-zone", "removed", multiple=True, help="Remove a zone; repeatable.")
+@setting_options(*settings_in("payments"))
+@click.option("--add-zone", "added_zones", multiple=True, help="Add a zone; repeatable.")
+@click.option("--remove-zone", "removed_zones", multiple=True, help="Remove a zone; repeatable.")
 @click.option(
     "--courier-zone",
     "courier_zones",
@@ -287,68 +261,23 @@ def starter_command(venue: Path, out: Path) -> None:
     help="Switch an older event to this version's accounting rules. First update the settlement service and all "
     "gateways, readers and tills.",
 )
-@click.option(
-    "--fiscal",
-    type=click.Choice([*(country.value for country in FiscalCountry), NO_FISCAL]),
-    help="Report every sale to this country's fiscal API. Registers warn, then stop, if sales stay unsent for a day.",
-)
-@click.option(
-    "--guest-page",
-    metavar="URL",
-    help="Public address of the guest page, for the QR codes at bars and on receipts. An empty value removes it.",
-)
-@click.option(
-    "--ledger",
-    metavar="URL",
-    help="Address of a settlement service that gateways cannot find on their network, as https://HOST:PORT. An empty "
-    "value removes it.",
-)
+@setting_options(*settings_in("services"))
 @click.option(
     "--reissue-code/--no-reissue-code",
     default=None,
     help="Ask for a wristband's access code before replacing it (recommended). Each use prints a new PIN with which "
     "a manager can override that.",
 )
-@seller_options
-def edit(  # noqa: PLR0913  (one for each option)
-    venue: Path,
-    cap: str | None,
-    rounding: str | None,
-    added: tuple[str, ...],
-    removed: tuple[str, ...],
-    fiscal: str | None,
-    *,
-    allow_ntag: bool,
-    newest_rules: bool,
-    courier_zones: tuple[tuple[str, int], ...],
-    large_top_up: str | None,
-    guest_page: str | None,
-    ledger: str | None,
-    reissue_code: bool | None,
-    **seller: str | None,
-) -> None:
+@setting_options(*settings_in("seller"))
+def edit(venue: Path, **options: Any) -> None:
     """Change the venue configuration.
 
     Distribute the change with 'tapmesh venue publish', or by file with 'tapmesh venue starter'.
     """
     with exit_on_error():
-        change = SettingsChange(
-            cap=cap,
-            rounding=rounding,
-            large_top_up=large_top_up,
-            added_zones=added,
-            removed_zones=removed,
-            courier_zones=courier_zones,
-            fiscal=fiscal,
-            guest_page=guest_page,
-            ledger=ledger,
-            reissue_code=reissue_code,
-            allow_ntag=allow_ntag,
-            newest_rules=newest_rules,
-            seller=seller_changes(seller, read_config(venue)) if set(seller.values()) != {None} else {},
-        )
-        result = trio.run(change_settings, venue, change)
-    _print_configuration(result.config)
+        typed = {setting.key: options.pop(setting.key) for setting in settings_in()}
+        result = trio.run(change_settings, venue, SettingsChange(typed=typed, **options))
+    echo_lines(configuration_lines(result.config))
     if result.notes:
         echo_lines(["", *result.notes])
     if pin := result.pin:
@@ -367,7 +296,7 @@ def show(venue: Path) -> None:
     if authority.root.is_test:
         echo(TEST_EVENT)
     echo(f"Venue fingerprint {authority.root.fingerprint}")
-    _print_configuration(config)
+    echo_lines(configuration_lines(config))
     revoked = {statement.serial: statement.number for statement in authority.revocations()}
     active = {certificate.serial for certificate in authority.active_devices()}
     rows = [("Device", "Roles", "Fingerprint", "Status")]
@@ -377,33 +306,3 @@ def show(venue: Path) -> None:
             status = f"REVOKED (revocation {number})"
         rows.append((certificate.name, roles_text(certificate), certificate.fingerprint, status))
     echo_lines(["", *format_table(rows)])
-
-
-def _rounding_lines(config: VenueConfig) -> list[str]:
-    if config.cash_rounding_minor == NO_ROUNDING:
-        return []
-    return [f"Cash is rounded to {config.currency.format(config.cash_rounding_minor)}"]
-
-
-def _print_configuration(config: VenueConfig) -> None:
-    echo(f"Event: {config.name}")
-    echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}")
-    echo(f"Zones: {', '.join(config.zones)}")
-    echo_lines(f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
-    echo_lines(_rounding_lines(config))
-    if config.confirm_top_up_minor is not None:
-        echo(f"Top-ups above {config.currency.format(config.confirm_top_up_minor)} need a confirmation on the screen")
-    if config.fiscal is not None:
-        echo(f"Fiscal mode: {config.fiscal.name}. Every sale must reach the fiscal API within a day")
-    if config.guest_page:
-        echo(f"Guest page: {config.guest_page}")
-    if config.ledger:
-        echo(f"Ledger: {config.ledger}")
-    if config.chip_key_ids is not None:
-        echo(f"Keyed wristbands: {describe_setting(KeySettings.of(config))}")
-    if config.reissue_needs_code:
-        echo("Replacing a wristband needs its access code, or the manager's PIN")
-    echo_lines(describe_seller(config))
-    if config.rules < RULES_LATEST:
-        echo(f"Accounting rules version {config.rules} is in use; to upgrade, run 'tapmesh venue edit --newest-rules'")
-    echo_lines(["", *limit_lines(config)])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -11,7 +11,7 @@ from mesh.core.chip_keys import LAST_GENERATION
 from mesh.core.text import format_count
 from mesh.formatting.table import format_table
 from mesh.office.key_rollout import KeyHolder, KeyStatus, Readiness
-from mesh.remedies import RotateKey, advise
+from mesh.remedies import Retire, Revoke, RotateKey, advise, option
 from mesh.views.membership.chip_keys import KeySettings
 
 _READINESS: Final = {
@@ -49,11 +49,17 @@ def holder_lines(holders: Sequence[KeyHolder]) -> list[str]:
     return format_table([("Device", "Zone", "Status"), *rows]) if rows else []
 
 
-def waiting_lines(status: KeyStatus, verdict: str) -> Iterator[str]:
-    yield f"{verdict}: waiting for {len(status.waiting)} of {format_count(len(status.holders), 'device')}."
-    yield from (f"  {line}" for line in holder_lines(status.waiting))
-    yield "Start them, or send a courier there and back. Then repeat this command."
-    yield "If one may have been stolen, run 'tapmesh venue revoke'. If it was destroyed, run 'tapmesh venue retire'."
+def describe_waiting(status: KeyStatus, verdict: str) -> str:
+    table = "".join(f"  {line}\n" for line in holder_lines(status.waiting))
+    listed = (
+        f"{one.device.name} ({one.zone or 'zone unknown'}): {_READINESS[one.readiness]}. " for one in status.waiting
+    )
+    return advise(
+        f"{verdict}: waiting for {len(status.waiting)} of {format_count(len(status.holders), 'device')}.\n",
+        option(table, "".join(listed)),
+        advise("Start them, or send a courier there and back. Then ", option("repeat this command", "try again")),
+        advise(".\nIf one may have been stolen, ", Revoke(), ". If it was destroyed, ", Retire(), "."),
+    )
 
 
 def key_warnings(status: KeyStatus, venue: Path) -> list[str]:

@@ -6,31 +6,19 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from mesh.commands.output import LINE_CHARS
 from mesh.core.currency import Currency
+from mesh.core.text import LINE_CHARS
 from mesh.core.zone import plain_zone
 from mesh.entries.wristband_record import PACKED_AMOUNT_MINOR_MAX
+from mesh.office.limits import LIMIT_NAMES
 from mesh.office.publishing import PublishingRound
 from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.config.history import ZONE_PREFIX, differences, field_values, lost_edits
-from mesh.views.config.seller import SELLER_OPTIONS
+from mesh.views.config.settings import SETTINGS
 
 FIELD_OPTIONS: Final = {
-    "per_tap_cap_minor": "--per-tap-cap",
-    "offline_ceiling_minor": "--ceiling",
-    "offline_taps_max": "--taps",
-    "velocity_taps_max": "--velocity (taps)",
-    "velocity_window_s": "--velocity (seconds)",
-    "allowance_periods": "--periods",
-    "top_up_cap_minor": "--top-up-cap",
-    "credit_cap_minor": "--credit-cap",
-    "payout_cap_minor": "--payout-cap",
-    "till_top_ups_cap_minor": "--till-top-ups",
-    "till_payouts_cap_minor": "--till-payouts",
-    "copy_cap_minor": "--copy-cap",
-    "cash_rounding_minor": "--cash-rounding",
-    "confirm_top_up_minor": "--confirm-top-up-above",
-    "fiscal": "--fiscal",
+    **{key: setting.option for key, setting in SETTINGS.items() if key not in {"guest_page", "ledger"}},
+    **LIMIT_NAMES,
     "card_mac_key": "--allow-ntag",
     "keyed_wristbands": "'venue keys on'",
     "override_pin": "--reissue-code",
@@ -39,7 +27,6 @@ FIELD_OPTIONS: Final = {
     "chip_key_ids": "the set of wristband keys",
     "key_generation_sent": "the newest key generation sent",
     "key_generation": "the active key generation",
-    **SELLER_OPTIONS,
 }
 """The option that sets each field. Other fields are shown under their own names."""
 _SWITCHES: Final = frozenset({"keyed_wristbands", "keyed_only", "keyed_in_bulk"})

@@ -16,11 +16,13 @@ from mesh.office.planning.exposure import LIMITS, CloneExposure, ExposureFactor,
 from mesh.office.planning.exposure_plot import terminal_plot
 from mesh.office.planning.plan import format_length
 from mesh.office.planning.stolen import CashSource, StolenDeviceExposure
+from mesh.remedies import advise, option
 
 FORMAT: Final = "tapmesh-exposure/1"
-BOUND: Final = (
+BOUND: Final = advise(
     "These are upper bounds, with a thief at every reader at once. They assume that all readers, tills and the "
-    "settlement service run current software, and count tills as readers. For likely figures, run 'tapmesh plan'."
+    "settlement service run current software, and count tills as readers.",
+    option(" For likely figures, run 'tapmesh plan'."),
 )
 _NOT_TERMS: Final = (ExposureFactor.VELOCITY, ExposureFactor.NOTICED)
 """Factors that do not change the bound. Only the JSON report lists them."""
@@ -61,9 +63,10 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
             f"of one wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, and the "
             "genuine balance covers one reader. Each replacement of a wristband counts as a further wristband."
         ),
-        (
+        advise(
             f"Reimbursing their owners can add up to {currency.format(threat.reimbursements_minor)}: "
-            f"{currency.format(threat.reimbursement_cap_minor)} per wristband ('tapmesh venue limits --copy-cap')."
+            f"{currency.format(threat.reimbursement_cap_minor)} per wristband",
+            option(" ('tapmesh venue limits --copy-cap').", "."),
         ),
     ]
     if exposure.dominant is not None:

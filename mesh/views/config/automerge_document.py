@@ -12,17 +12,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, TypeVar
 
 from automerge._automerge import Transaction
 from automerge.core import ROOT, Document, ObjType, ScalarType
 
-from mesh.core.bundle_key import KEY_ID_BYTES
-from mesh.core.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
-from mesh.core.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
+from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, is_currency_code
 from mesh.core.device_name import plain_name
-from mesh.core.ledger_address import is_ledger_address
 from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
 from mesh.core.zone import plain_zone
 from mesh.entries.automerge_change import parse_change
@@ -31,18 +28,16 @@ from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.entries.rules import RULES_INITIAL
 from mesh.errors import LocalError, PeerError
 from mesh.limits import (
-    AMOUNT_MINOR_MAX,
     COURIER_INTERVAL_MINUTES_MAX,
     DOCUMENT_CHANGE_OPERATIONS_MAX,
     ENTRY_BODY_BYTES_MAX,
-    GUEST_PAGE_ADDRESS_CHARS_MAX,
     MONEY_RULES_MAX,
-    SELLER_TEXT_CHARS_MAX,
     VENUE_NAME_CHARS_MAX,
     ZONE_CHARS_MAX,
     ZONES_MAX,
 )
-from mesh.views.config.override_pin import STORED_PIN_BYTES
+from mesh.views.config.setting_types import Setting, ValueType, binary, integer
+from mesh.views.config.settings import DECLARATIONS, PER_TAP_CAP, SELLER_TEXT, SETTINGS, OptionalFields
 
 EVENT_BYTES: Final = 4
 CARD_ID_KEY_BYTES: Final = 16
@@ -72,10 +67,9 @@ class BadEdit(LocalError):
     """An edit is invalid or has no effect. No change was made."""
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigFields:
-    """The validated fields as stored. :class:`~mesh.views.config.document.VenueConfig` describes them."""
-
+# Dataclasses collect fields from their last base class first, so `OptionalFields` follow those of these bases.
+@dataclass(frozen=True, init=False, repr=False, eq=False)
+class _BaseFields:
     name: str
     currency: str
     exponent: int
@@ -89,28 +83,15 @@ class ConfigFields:
     card_key_id: bytes | None = None
     fiscal: FiscalCountry | None = None
     cash_rounding_minor: int = NO_ROUNDING
-    seller_name: str | None = None
-    seller_address: str | None = None
-    siret: str | None = None
-    vat_number: str | None = None
-    courier_zones: tuple[tuple[str, int], ...] = ()
-    confirm_top_up_minor: int | None = None
-    guest_page: str | None = None
-    override_pin: bytes | None = None
-    chip_key_ids: bytes | None = None
-    keyed_wristbands: int | None = None
-    keyed_only: int | None = None
-    keyed_in_bulk: int | None = None
-    key_generation_sent: int | None = None
-    key_generation: int | None = None
-    ledger: str | None = None
-    device_zones: tuple[tuple[str, str], ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigEdit:
-    """A manager's edit; None keeps a field. Zones merge individually, and other fields by last writer wins."""
+@dataclass(frozen=True)
+class ConfigFields(OptionalFields, _BaseFields):
+    """The validated fields as stored. :class:`~mesh.views.config.document.VenueConfig` describes them."""
 
+
+@dataclass(frozen=True, init=False, repr=False, eq=False)
+class _BaseEdit:
     name: str | None = None
     currency: str | None = None
     exponent: int | None = None
@@ -126,39 +107,11 @@ class ConfigEdit:
     fiscal: str | None = None
     """A country of :class:`FiscalCountry`, or :data:`NO_FISCAL`."""
     cash_rounding_minor: int | None = None
-    seller_name: str | None = None
-    seller_address: str | None = None
-    siret: str | None = None
-    vat_number: str | None = None
-    courier_zones: tuple[tuple[str, int], ...] = ()
-    """Zones with their new courier intervals in minutes; 0 for a zone that couriers no longer serve."""
-    confirm_top_up_minor: int | None = None
-    guest_page: str | None = None
-    override_pin: bytes | None = None
-    chip_key_ids: bytes | None = None
-    keyed_wristbands: int | None = None
-    keyed_only: int | None = None
-    keyed_in_bulk: int | None = None
-    key_generation_sent: int | None = None
-    key_generation: int | None = None
-    ledger: str | None = None
-    """The settlement service's address; empty to remove it."""
-    device_zones: tuple[tuple[str, str], ...] = ()
-    """Device names with their new zones; an empty zone removes one."""
 
 
-class _Field(NamedTuple):
-    scalar_type: ScalarType
-    is_valid: Callable[[object], bool]
-    required: bool = False
-
-
-def _int_field(minimum: int, maximum: int, *, required: bool = False) -> _Field:
-    return _Field(ScalarType.Int, lambda value: is_int_in(value, minimum, maximum), required)
-
-
-def _bytes_field(length: int, *, required: bool = False) -> _Field:
-    return _Field(ScalarType.Bytes, lambda value: is_bytes_of(value, length), required)
+@dataclass(frozen=True)
+class ConfigEdit(OptionalFields, _BaseEdit):
+    """A manager's edit; None keeps a field. Zones merge individually, and other fields by last writer wins."""
 
 
 def _is_venue_name(value: object) -> bool:
@@ -166,41 +119,27 @@ def _is_venue_name(value: object) -> bool:
 
 
 def is_seller_text(value: object) -> bool:
-    return isinstance(value, str) and len(value) <= SELLER_TEXT_CHARS_MAX and value.isprintable()
+    return SELLER_TEXT.is_valid(value)
 
 
-def _is_page_address(value: object) -> bool:
-    return isinstance(value, str) and len(value) <= GUEST_PAGE_ADDRESS_CHARS_MAX and value.isprintable()
-
-
-_FIELDS: Final[dict[str, _Field]] = {
-    "name": _Field(ScalarType.Str, _is_venue_name, required=True),
-    "currency": _Field(ScalarType.Str, lambda value: isinstance(value, str) and is_currency_code(value), required=True),
-    "exponent": _int_field(0, CURRENCY_EXPONENT_MAX, required=True),
-    "per_tap_cap_minor": _int_field(1, AMOUNT_MINOR_MAX, required=True),
-    "event": _bytes_field(EVENT_BYTES, required=True),
-    "card_id_key": _bytes_field(CARD_ID_KEY_BYTES, required=True),
-    **{key: _int_field(*bounds) for key, bounds in BOUNDS.items()},
-    "card_mac_key": _bytes_field(CARD_MAC_KEY_BYTES),
-    "rules": _int_field(RULES_INITIAL, MONEY_RULES_MAX),
-    "card_key_id": _bytes_field(CARD_MAC_KEY_BYTES),
-    # Any value is accepted, so that a country added by a later release does not invalidate the configuration.
-    "fiscal": _Field(ScalarType.Str, lambda value: True),
-    "cash_rounding_minor": _int_field(NO_ROUNDING, INCREMENT_MINOR_MAX),
-    **dict.fromkeys(("seller_name", "seller_address", "siret", "vat_number"), _Field(ScalarType.Str, is_seller_text)),
-    "confirm_top_up_minor": _int_field(0, AMOUNT_MINOR_MAX),
-    "guest_page": _Field(ScalarType.Str, _is_page_address),
-    "override_pin": _Field(ScalarType.Bytes, lambda value: value == b"" or is_bytes_of(value, STORED_PIN_BYTES)),
-    "chip_key_ids": _bytes_field(len(KEY_NUMBERS) * KEY_ID_BYTES),
-    **dict.fromkeys(("keyed_wristbands", "keyed_only", "keyed_in_bulk"), _int_field(0, 1)),
-    **dict.fromkeys(("key_generation_sent", "key_generation"), _int_field(FIRST_GENERATION, LAST_GENERATION)),
-    # An invalid address is ignored, because the configuration must be valid wherever older releases accept it.
-    "ledger": _Field(ScalarType.Str, lambda value: True),
+_REQUIRED: Final = {
+    "name": ValueType(str, _is_venue_name),
+    "currency": ValueType(str, lambda value: isinstance(value, str) and is_currency_code(value)),
+    "exponent": integer(0, CURRENCY_EXPONENT_MAX),
+    PER_TAP_CAP.key: PER_TAP_CAP.type,
+    "event": binary(EVENT_BYTES),
+    "card_id_key": binary(CARD_ID_KEY_BYTES),
 }
-"""The scalar fields, in the order in which a change writes them.
-
-A new field needs an optional row at the end, and an attribute in `ConfigFields`, `ConfigEdit` and `VenueConfig`.
-"""
+_FIELDS: Final = {
+    **_REQUIRED,
+    **{key: integer(*bounds) for key, bounds in BOUNDS.items()},
+    "card_mac_key": binary(CARD_MAC_KEY_BYTES),
+    "rules": integer(RULES_INITIAL, MONEY_RULES_MAX),
+    "card_key_id": binary(CARD_MAC_KEY_BYTES),
+    **{key: one.type if isinstance(one, Setting) else one for key, one in DECLARATIONS.items()},
+}
+"""The scalar fields, in the order in which a change writes them."""
+_SCALAR_TYPES: Final = {str: ScalarType.Str, int: ScalarType.Int, bytes: ScalarType.Bytes, bool: ScalarType.Boolean}
 
 
 def load(changes: Sequence[bytes]) -> Document:
@@ -221,18 +160,18 @@ def read_fields(document: Document) -> ConfigFields:
     values: dict[str, Any] = {}
     for key, field in _FIELDS.items():
         value = _guarded(partial(_read_scalar, document, key))
-        if value is None and not field.required:
+        if value is None and key not in _REQUIRED:
             continue
-        if not field.is_valid(value):
-            problem = "missing or invalid" if field.required else "invalid"
+        if field.is_valid(value):
+            values[key] = value
+        elif key not in SETTINGS or SETTINGS[key].strict:
+            problem = "missing or invalid" if key in _REQUIRED else "invalid"
             raise BadConfig(f"venue configuration field {key!r} is {problem}: a manager must correct it")
-        values[key] = value
     zones = _guarded(lambda: _read_zones(document))
     if not 1 <= len(zones) <= ZONES_MAX:
         raise BadConfig("the venue configuration's zones are missing or invalid: a manager must set at least one")
     values["fiscal"] = next((country for country in FiscalCountry if country.value == values.get("fiscal")), None)
     limits = ConfiguredLimits(**{key: values.pop(key) for key in BOUNDS if key in values})
-    values["ledger"] = values["ledger"] if is_ledger_address(values.get("ledger")) else None
     values["device_zones"] = _guarded(lambda: _read_device_zones(document, zones))
     return ConfigFields(zones=zones, limits=limits, courier_zones=_read_courier_zones(document, zones), **values)
 
@@ -294,8 +233,8 @@ def make_initial_change(actor: bytes, fields: ConfigFields) -> bytes:
 
 def check_fields(fields: ConfigFields) -> None:
     """Raise :class:`BadEdit` if a required field, a limit, the MAC key or a zone name is invalid."""
-    for key, field in _FIELDS.items():
-        if field.required and not field.is_valid(getattr(fields, key)):
+    for key, field in _REQUIRED.items():
+        if not field.is_valid(getattr(fields, key)):
             raise BadEdit(f"venue configuration field {key!r} cannot be {getattr(fields, key)!r}")
     check_limits(fields.limits)
     if fields.card_mac_key is not None and not is_bytes_of(fields.card_mac_key, CARD_MAC_KEY_BYTES):
@@ -365,7 +304,7 @@ def _apply(transaction: Transaction, edit: ConfigEdit) -> None:
     for key, field in _FIELDS.items():
         value = getattr(edit.limits if key in BOUNDS else edit, key)
         if value is not None:
-            transaction.put(ROOT, key, field.scalar_type, value)
+            transaction.put(ROOT, key, _SCALAR_TYPES[field.stored_as], value)
     for zone, minutes in edit.courier_zones:
         transaction.put(ROOT, _COURIER_PREFIX + plain_zone(zone), ScalarType.Int, minutes)
     for name, zone in edit.device_zones:

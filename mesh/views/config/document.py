@@ -34,12 +34,11 @@ from mesh.views.config.automerge_document import (
     read_fields,
 )
 from mesh.views.config.causal_closure import CausalClosure, ExclusionReason, causal_closure
+from mesh.views.config.settings import OptionalFields
 
 
-@dataclass(frozen=True, slots=True)
-class VenueConfig:
-    """A venue's current settings. `zones` is sorted, and `digest` is the SHA-256 of the sorted Automerge heads."""
-
+@dataclass(frozen=True, init=False, repr=False, eq=False)
+class _BaseConfig:
     name: str
     currency: Currency
     zones: tuple[str, ...]
@@ -61,30 +60,11 @@ class VenueConfig:
     """The country to whose fiscal API sales are reported; None if there is none, or this release does not know it."""
     cash_rounding_minor: int = NO_ROUNDING
     """The increment to which registers round cash. Earlier releases ignore it."""
-    seller_name: str | None = None
-    seller_address: str | None = None
-    siret: str | None = None
-    vat_number: str | None = None
-    """The seller's details on receipts; None or empty if they are not stated. Earlier releases ignore them."""
-    courier_zones: tuple[tuple[str, int], ...] = ()
-    """The zones that couriers serve, each with the expected minutes between visits. Earlier releases ignore them."""
-    confirm_top_up_minor: int | None = None
-    """The stated :attr:`large_top_up_minor`, or None for the default. Earlier releases ignore it."""
-    guest_page: str | None = None
-    """The guest page's public address; None or empty if there is none. Earlier releases ignore it."""
-    override_pin: bytes | None = None
-    """See :mod:`mesh.views.config.override_pin`. None or empty unless a reissue needs an access code."""
-    chip_key_ids: bytes | None = None
-    keyed_wristbands: int | None = None
-    keyed_only: int | None = None
-    keyed_in_bulk: int | None = None
-    key_generation_sent: int | None = None
-    key_generation: int | None = None
-    """See :class:`~mesh.views.membership.chip_keys.KeySettings` for these six. Earlier releases ignore them."""
-    ledger: str | None = None
-    """The settlement service's address for gateways, as ``https://HOST:PORT``. Earlier releases ignore it."""
-    device_zones: tuple[tuple[str, str], ...] = ()
-    """The names in the device list, each with its zone. Earlier releases ignore them."""
+
+
+@dataclass(frozen=True)
+class VenueConfig(OptionalFields, _BaseConfig):
+    """A venue's current settings. `zones` is sorted, and `digest` is the SHA-256 of the sorted Automerge heads."""
 
     def zone_of(self, name: str) -> str | None:
         """Return the zone of a device that has no `zone` setting: from the device list, or else the only one."""

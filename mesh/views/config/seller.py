@@ -7,13 +7,9 @@ from typing import Final
 
 from mesh.messages import _
 from mesh.views.config.document import VenueConfig
+from mesh.views.config.settings import settings_in
 
-SELLER_OPTIONS: Final = {
-    "seller_name": "--seller-name",
-    "seller_address": "--seller-address",
-    "siret": "--siret",
-    "vat_number": "--vat-number",
-}
+SELLER_OPTIONS: Final = {setting.key: setting.option for setting in settings_in("seller")}
 """The fields of the venue configuration, and the options of `tapmesh venue edit` that set them."""
 
 

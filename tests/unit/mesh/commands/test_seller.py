@@ -6,6 +6,7 @@ from click.testing import CliRunner
 
 from gateway.office.commands.venue import venue
 from mesh.commands.list_import import ImportDialogue
+from mesh.core.currency import Currency
 from mesh.office.seller import seller_changes, vat_number_warning
 from mesh.office.venue import edit_document
 from mesh.shell.doctor.checks import ExaminedDevice
@@ -80,7 +81,10 @@ def test_invalid_details_change_nothing(edit):
     ],
 )
 def test_vat_numbers_of_any_country_are_accepted(typed, printed, is_mistyped):
-    assert seller_changes({"vat_number": typed, "siret": "12345678200010"}, None)["vat_number"] == printed
+    assert (
+        seller_changes({"vat_number": typed, "siret": "12345678200010"}, Currency("EUR", 2), None)["vat_number"]
+        == printed
+    )
     assert (vat_number_warning(printed) is not None) == is_mistyped
 
 

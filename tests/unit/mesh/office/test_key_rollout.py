@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from gateway.office.text.keys import warning_lines
+from gateway.office.text.keys import key_warnings
 from mesh.core.chip_keys import derive_secret
 from mesh.core.kinds import Role
 from mesh.office.chip_keys import office_keys
@@ -106,7 +106,7 @@ async def test_a_rotation_waits_for_the_courier_and_leaves_out_the_stolen_reader
     for name in ("main", "forest", "stolen"):
         await office.enrol_upgraded(name)
     result = await revoke(office.directory, "stolen", None)
-    assert "tapmesh venue keys rotate" in " ".join(warning_lines(result.keys, office.directory))
+    assert "tapmesh venue keys rotate" in " ".join(key_warnings(result.keys, office.directory))
     assert not (await rotate(office.directory)).is_complete
     await office.carry("main")
     assert not (await rotate(office.directory)).is_complete
@@ -120,7 +120,7 @@ async def test_a_rotation_waits_for_the_courier_and_leaves_out_the_stolen_reader
     await office.enrol("replacement")
     assert (await office.keys_of("forest")).generation == 2
     assert [await office.numbers_of(name) for name in ("forest", "replacement", "stolen")] == [[1, 2], [1, 2], [1]]
-    assert list(warning_lines(await read_key_status(office.directory), office.directory)) == []
+    assert list(key_warnings(await read_key_status(office.directory), office.directory)) == []
 
 
 async def test_no_rotation_is_wasted_and_there_are_three(tmp_path):
@@ -132,7 +132,7 @@ async def test_no_rotation_is_wasted_and_there_are_three(tmp_path):
 
     async def lose(name, role=Role.READER):
         await office.enrol(name, role)
-        return " ".join(warning_lines((await revoke(office.directory, name, None)).keys, office.directory))
+        return " ".join(key_warnings((await revoke(office.directory, name, None)).keys, office.directory))
 
     await refused("no revoked device has key generation 1")
     assert "No rotation prevents that" in await lose("till", Role.TILL)

@@ -1,0 +1,73 @@
+"""The venue configuration as text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from gateway.office.text.keys import describe_setting
+from gateway.office.text.office_warnings import chip_limit_lines
+from mesh.entries.rules import RULES_LATEST
+from mesh.formatting.table import format_table
+from mesh.office.limits import LIMITS, RATE
+from mesh.office.planning.plan import format_length
+from mesh.office.seller import vat_number_warning
+from mesh.remedies import UseNewestRules, advise
+from mesh.views.config.document import VenueConfig
+from mesh.views.config.seller import missing_seller_warning, seller_lines
+from mesh.views.config.setting_types import Setting
+from mesh.views.config.settings import settings_in
+from mesh.views.membership.chip_keys import KeySettings
+
+
+def format_value(setting: Setting, config: VenueConfig) -> str:
+    return setting.type.format(config.currency, setting.value(config))
+
+
+def format_input(setting: Setting, config: VenueConfig) -> str:
+    """Return the current value as an operator would enter it."""
+    value = setting.value(config)
+    if value is None or isinstance(value, str):
+        return value or ""
+    if setting.type is RATE:
+        return f"{value.velocity_taps_max}/{format_length(value.velocity_window_s)}"
+    return format_value(setting, config).removeprefix(f"{config.currency.code} ")
+
+
+def configuration_lines(config: VenueConfig) -> Iterator[str]:
+    yield f"Event: {config.name}"
+    yield f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}"
+    yield f"Zones: {', '.join(config.zones)}"
+    yield from (f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
+    yield from optional_setting_lines(config)
+    if config.rules < RULES_LATEST:
+        yield advise(f"Accounting rules version {config.rules} is in use; to upgrade, ", UseNewestRules())
+    yield from ("", *limit_lines(config))
+
+
+def optional_setting_lines(config: VenueConfig) -> Iterator[str]:
+    """Describe the settings that are in use, and warn of wrong or missing seller details."""
+    for setting in settings_in():
+        if setting.row and setting.value(config) != setting.type.unset:
+            yield setting.row.format(label=setting.label, value=format_value(setting, config))
+    if config.chip_key_ids is not None:
+        yield f"Keyed wristbands: {describe_setting(KeySettings.of(config))}"
+    if config.reissue_needs_code:
+        yield "Replacing a wristband needs its access code, or the manager's PIN"
+    if lines := list(seller_lines(config)):
+        yield "Seller details on receipts:"
+        yield from (f"  {line}" for line in lines)
+    if (warning := vat_number_warning(config.vat_number)) is not None:
+        yield warning
+    if (warning := missing_seller_warning(config)) is not None:
+        yield f"WARNING: {warning}."
+
+
+def limit_lines(config: VenueConfig) -> Iterator[str]:
+    """Format the limits and caps as a table that marks defaults and names each limit's option."""
+    rows = [("Limit", "Maximum", "", "Option")]
+    for limit in LIMITS:
+        note = "(default)" if getattr(config.stated, limit.key) is None else ""
+        rows.append((limit.label, format_value(limit, config), note, limit.option))
+    yield from format_table(rows, "<><")
+    yield f"Current period: {config.limits.period}. Start a new one each day with 'tapmesh venue limits --next-period'."
+    yield from chip_limit_lines(config)

@@ -1,0 +1,29 @@
+"""The backup of an event's root key and manager device."""
+
+from __future__ import annotations
+
+import io
+import tarfile
+from pathlib import Path
+
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY
+from mesh.shell.storage.store import OWN_FILE
+from mesh.shell.system.lock import lock_directory
+
+
+def pack_backup(venue: Path) -> bytes:
+    """Pack the authority and the manager, as `tar` would, while nothing writes to them."""
+    buffer = io.BytesIO()
+    with lock_directory(venue / MANAGER_DIRECTORY), tarfile.open(fileobj=buffer, mode="w:gz") as archive:
+        archive.add(venue, "event", recursive=False)
+        archive.add(venue / AUTHORITY_DIRECTORY, f"event/{AUTHORITY_DIRECTORY}")
+        archive.add(venue / MANAGER_DIRECTORY, f"event/{MANAGER_DIRECTORY}", recursive=False)
+        for path in sorted((venue / MANAGER_DIRECTORY).iterdir()):
+            if path.is_file() and _is_backed_up(path.name):
+                archive.add(path, f"event/{MANAGER_DIRECTORY}/{path.name}")
+    return buffer.getvalue()
+
+
+def _is_backed_up(name: str) -> bool:
+    """Omit what a restored office fetches or builds again, which is nearly all of a large event."""
+    return name in {OWN_FILE, f"{OWN_FILE}-wal"} or not (".db" in name or name.startswith("lock"))
