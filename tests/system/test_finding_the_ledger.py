@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 import trio
 
-from gateway.office.commands.payout_connections import find_ledger
+from gateway.office.payout_connections import find_ledger
 from gateway.upstreams.announcements import ledger_service_info
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.shell.identity.keys import load_identity

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 import trio
 
-from gateway.office.commands.payout_connections import find_ledger
+from gateway.office.payout_connections import find_ledger
 from gateway.upstreams.address_cache import LedgerAddressCache
 from mesh.shell.service.night import live_status
 from tests.support.processes.commands import GATEWAY, JOIN, READER, SETTLEMENT, VENUE

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 from typing import Final
@@ -18,16 +16,10 @@ from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
-from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX
-from mesh.office.payouts.claims import Claims, open_claims
-from mesh.office.payouts.guest_page import GuestPageError
-from mesh.office.payouts.runs import short_id
+from mesh.office.payouts.claims import fetch_claims, open_with_views
 from mesh.office.payouts.selection import ClaimStatus, by_wristband
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.service.night import open_holdings
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.number import find_wristband, wristband_number
+from mesh.views.wristbands.number import find_wristband
 
 json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 _PAGE: Final = click.option("--page", metavar="URL", help="Address of the guest page [default: as configured].")
@@ -38,21 +30,6 @@ def page_options(command: Callable[..., None]) -> Callable[..., None]:
     return _PAGE(_NO_PAGE(command))
 
 
-@contextmanager
-def _open(venue: Path, page: str | None = None, *, no_page: bool = True) -> Iterator[tuple[Claims, DeviceViews]]:
-    with open_claims(venue, page, use_page=not no_page) as claims, open_holdings(venue / MANAGER_DIRECTORY) as holdings:
-        yield claims, holdings.views
-
-
-@contextmanager
-def page_errors(consequence: str) -> Iterator[None]:
-    """Add to an error of the guest page what it means for this command."""
-    try:
-        yield
-    except GuestPageError as error:
-        raise GuestPageError(f"{error}. {consequence}. If the page has been shut down, add --no-page") from error
-
-
 @click.command()
 @venue_option
 @_PAGE
@@ -61,10 +38,7 @@ def fetch(venue: Path, page: str | None) -> None:
 
     The claims also stay on the page, so a restored office can fetch them again.
     """
-    with open_claims(venue, page, use_page=True) as claims:
-        if claims.page is None:
-            raise LocalError("the event has no guest page. Set one with 'tapmesh venue edit --guest-page URL'")
-        echo(reports.fetched_text(claims.fetch()))
+    echo(reports.fetched_text(fetch_claims(venue, page)))
 
 
 @click.command("import")
@@ -80,8 +54,8 @@ def import_command(file: Path, venue: Path, *, dry_run: bool) -> None:
     """
     dialogue = ImportDialogue(dry_run)
     data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of claims")
-    with _open(venue) as (claims, views):
-        imported = claims.import_list(views, data, time.time_ns() // 1_000_000, dialogue.note, dry_run=dry_run)
+    with open_with_views(venue, use_page=False) as (claims, views):
+        imported = claims.import_list(views, data, dialogue.note, lambda preview: not dry_run)
     echo_lines(reports.import_lines(imported, dry_run=dry_run))
     if dry_run:
         dialogue.end_dry_run()
@@ -97,7 +71,7 @@ def import_command(file: Path, venue: Path, *, dry_run: bool) -> None:
 @json_option
 def claims_command(number: str | None, venue: Path, *, competing: bool, show_accounts: bool, as_json: bool) -> None:
     """List the claims that the office has fetched or imported."""
-    with _open(venue) as (claims, views):
+    with open_with_views(venue, use_page=False) as (claims, views):
         stored = claims.store.load()
         if number is not None:
             groups = by_wristband(stored)
@@ -119,11 +93,8 @@ def choose(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
 
     CLAIM is an id from 'payouts claims'. Ask to see the wristband first.
     """
-    with _open(venue, page, no_page=no_page) as (claims, views), page_errors("The choice is recorded at the office"):
-        chosen, rejected = claims.choose(views, name)
-    echo(f"Chose claim {short_id(chosen.id)} for wristband {wristband_number(chosen.wristband)}.")
-    if rejected:
-        echo(f"Rejected: {', '.join(short_id(claim.id) for claim in rejected)}.")
+    with open_with_views(venue, page, use_page=not no_page) as (claims, views):
+        echo_lines(reports.chosen_lines(*claims.choose(views, name)))
 
 
 @click.command()
@@ -136,9 +107,8 @@ def reject(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
     CLAIM is an id from 'payouts claims'. This does not stop a transfer that was already exported. To undo it, use
     'payouts choose'.
     """
-    with _open(venue, page, no_page=no_page) as (claims, views), page_errors("The claim is rejected at the office"):
-        claim = claims.reject(views, name)
-    echo(f"Rejected claim {short_id(claim.id)} for wristband {wristband_number(claim.wristband)}.")
+    with open_with_views(venue, page, use_page=not no_page) as (claims, views):
+        echo(f"Rejected {reports.claim_text(claims.reject(views, name))}.")
 
 
 @click.command()
@@ -171,7 +141,7 @@ def erase(
         before_ms = None if paid_before is None else int(paid_before.timestamp() * 1000)
     except (ValueError, OverflowError, OSError) as error:
         raise click.BadParameter("the date is out of range", param_hint="--paid-before") from error
-    with _open(venue, page, no_page=no_page) as (claims, views), page_errors("Nothing was erased at the office"):
+    with open_with_views(venue, page, use_page=not no_page) as (claims, views):
         count = claims.erase(views, numbers or None, before_ms)
         place = "at the office" + (" and on the guest page" if claims.page else "")
     echo(f"Erased {format_count(count, 'claim')} {place}. Backups, imported lists and bank files are not affected.")

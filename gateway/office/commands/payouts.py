@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -10,8 +9,7 @@ from typing import Any
 import click
 
 from gateway.office.commands import claims as cli_claims
-from gateway.office.commands.claims import json_option, page_errors, page_options
-from gateway.office.commands.payout_connections import connect_office
+from gateway.office.commands.claims import json_option, page_options
 from gateway.office.commands.publish import (
     Publication,
     fetch_entries,
@@ -19,20 +17,18 @@ from gateway.office.commands.publish import (
     report_publication,
     sync_with_devices,
 )
+from gateway.office.payout_connections import connect_office
 from gateway.office.text import payouts as reports
-from gateway.upstreams.settlement import parse_upstream
 from mesh.commands.inspection import print_json
 from mesh.commands.options import decimal_comma_option, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
-from mesh.entries.bank_payout import ID_BYTES
 from mesh.office.payouts.bank_files import make_debtor
-from mesh.office.payouts.claims import open_claims
-from mesh.office.payouts.directory import prepare_directory, write_bank_files
-from mesh.office.payouts.planning import event_config, plan_run
-from mesh.office.payouts.procedure import Export, cancel_run, confirm_run, export_run, record_returns, sign_run
-from mesh.office.payouts.release import Exporter, ExportOptions
+from mesh.office.payouts.directory import DirectoryOffice, prepare_directory
+from mesh.office.payouts.planning import Plan, event_config
+from mesh.office.payouts.procedure import cancel_run, confirm_run, record_returns
+from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.runs import find_runs, select_run, short_id
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
@@ -74,20 +70,20 @@ def run(
     The office first fetches updates from the devices, and new claims from the guest page. Signing needs an event that
     has ended, with all nights complete. Readers decline a wristband once they know of its payout.
     """
+
+    def review(plan: Plan) -> bool:
+        if not as_json:
+            echo_lines([*reports.plan_lines(plan), ""] if plan.payments else reports.plan_lines(plan))
+        return sign
+
     is_reached = _fetch_entries(venue, network)
-    office = connect_office(venue, network)
-    with open_claims(venue, page, use_page=not no_page) as claims, page_errors("Nothing was signed"):
-        if claims.page is not None:
-            click.echo(reports.fetched_text(claims.fetch()), err=True)
-        with office.holdings() as holdings:
-            plan = plan_run(holdings, claims.store.load(), allow_missing_taps=allow_missing_taps)
-        del holdings  # Signing loads the views again.
-    if not as_json:
-        echo_lines([*reports.plan_lines(plan), ""] if plan.payments else reports.plan_lines(plan))
-    run_id = secrets.token_bytes(ID_BYTES) if sign and plan.payments else None
-    if run_id is not None:
-        open_authority(venue / AUTHORITY_DIRECTORY).require_up_to_date()
-        sign_run(office, plan, claims.commitments, run_id)
+    plan, run_id = _connect(venue, **network).create_run(
+        review,
+        page,
+        use_page=not no_page,
+        allow_missing_taps=allow_missing_taps,
+        on_fetched=lambda fetched: click.echo(reports.fetched_text(fetched), err=True),
+    )
     if as_json:
         print_json(reports.plan_document(plan, run_id))
     elif run_id is not None:
@@ -141,27 +137,15 @@ def export(  # noqa: PLR0913 - one parameter per option
     """
     debtor = make_debtor(holder or "", iban or "", bic) if holder or iban or bic else None
     options = ExportOptions(datetime.now().astimezone().date(), debtor, day.date() if day else None, decimal_comma)
-    office = connect_office(venue, network, network["ledger"] and parse_upstream(network["ledger"]))
     prepare_directory(out)
     _fetch_entries(venue, network)
-    with open_claims(venue, page, use_page=not no_page) as claims, page_errors("No file was written"):
-        claims.fetch()
-        exporter = Exporter(claims.store.load(), claims.commitments, options)
-    result = export_run(office, name, exporter)
-    paths = write_bank_files(out, result)
+    result, paths = _connect(venue, **network).export(name, options, out, page, use_page=not no_page)
     if as_json:
-        print_json(_export_document(result, paths))
+        files: reports.Document = {"files": list(map(str, paths)), "is_repeat": result.is_repeat}
+        left_out = list(map(reports.held_fields, result.left_out))
+        print_json({**reports.run_fields(result.run), **files, "left_out": left_out})
     else:
         echo_lines(reports.export_lines(result, paths))
-
-
-def _export_document(result: Export, paths: list[Path]) -> reports.Document:
-    return {
-        **reports.run_fields(result.run),
-        "files": list(map(str, paths)),
-        "is_repeat": result.is_repeat,
-        "left_out": list(map(reports.held_fields, result.left_out)),
-    }
 
 
 @payouts.command("list")
@@ -196,7 +180,7 @@ def returned(payment_ids: tuple[str, ...], venue: Path, **network: Any) -> None:
     balance is restored, and the guest must make a new claim.
     """
     is_reached = _fetch_entries(venue, network)
-    for payout in record_returns(connect_office(venue, network), payment_ids):
+    for payout in record_returns(_connect(venue, **network), payment_ids).payouts:
         subject = f"Payment {payout.id.hex()} for wristband {wristband_number(payout.body.card)}"
         outcome = "is recorded as returned. The guest can claim again"
         echo(f"{subject} {'was already recorded as returned' if payout.is_reversed else outcome}.")
@@ -215,8 +199,8 @@ def cancel(name: str, venue: Path, *, not_submitted: bool, **network: Any) -> No
     destroyed every copy. Otherwise guests are paid twice.
     """
     is_reached = _fetch_entries(venue, network)
-    cancelled = cancel_run(connect_office(venue, network), name, not_submitted=not_submitted)
-    echo(f"Cancelled {format_count(len(cancelled), 'payout')}. The next run includes their claims.")
+    cancelled = cancel_run(_connect(venue, **network), name, not_submitted=not_submitted)
+    echo(f"Cancelled {format_count(len(cancelled.payouts), 'payout')}. The next run includes their claims.")
     _publish(venue, network, is_reached=is_reached)
 
 
@@ -227,9 +211,16 @@ def cancel(name: str, venue: Path, *, not_submitted: bool, **network: Any) -> No
 def confirm(name: str, venue: Path, **network: Any) -> None:
     """Confirm that a run exported by a revoked manager is genuine, so that it counts as paid."""
     is_reached = _fetch_entries(venue, network)
-    run = confirm_run(connect_office(venue, network), name)
+    run = confirm_run(_connect(venue, **network), name)
     echo(f"Confirmed run {run.name}." if run.needs_confirmation else f"Run {run.name} needs no confirmation.")
     _publish(venue, network, is_reached=is_reached)
+
+
+def _connect(venue: Path, ledger: str | None, **network: Any) -> DirectoryOffice:
+    def sync(address: str | None) -> None:
+        sync_with_devices(venue, **network, ledger=address, quiet=True)
+
+    return connect_office(venue, sync, ledger, network["interface"], mdns=network["mdns"])
 
 
 def _fetch_entries(venue: Path, network: dict[str, Any]) -> bool:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from datetime import date, datetime
+from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,16 +22,15 @@ from gateway.office.commands.publish import (
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json
 from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo_lines, exit_on_error
 from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
 from mesh.limits import NIGHTS_MAX
 from mesh.office.traders import actions, drafts, text
-from mesh.office.traders.bar_nights import BarNightReader
-from mesh.office.traders.book import TraderBook, payment_id
+from mesh.office.traders.book import TraderBook
 from mesh.office.traders.evidence import check_documents, verify_evidence
-from mesh.office.traders.office import Presentation, TraderOffice, local_day, open_trader_office
+from mesh.office.traders.office import Presentation, TraderOffice, at_office, today
 from mesh.office.venue import read_config
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
@@ -73,20 +73,17 @@ def _night_options(command: _Command) -> _Command:
 
 
 def _at_office(
-    work: Callable[[TraderOffice], Awaitable[None]], venue: Path, source: Path | None, **network: Any
+    work: Callable[[TraderOffice], Awaitable[list[str]]], venue: Path, source: Path | None, **network: Any
 ) -> None:
-    """Fetch the newest entries, do the work, and publish what it signed."""
-
-    async def run() -> bool:
-        with nullcontext() if source is None else open_holdings(source) as holdings:
-            async with open_trader_office(venue, holdings) as office:
-                await work(office)
-                return office.has_signed
-
+    """Fetch the newest entries, do the work, print its lines, and publish what it signed."""
     with exit_on_error():
         has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
         is_reachable = bool(has_path) and fetch_entries(venue, **network).reached
-        if not trio.run(run):
+        with nullcontext() if source is None else open_holdings(source) as holdings:
+            lines, has_signed = trio.run(at_office, venue, work, holdings)
+        del holdings  # Publishing loads the office's views.
+        echo_lines(lines)
+        if not has_signed:
             return
         publication = sync_with_devices(venue, **network, quiet=True) if is_reachable else Publication(venue)
         problem = "No device was reached, so the new records are not published, and only this office has them"
@@ -99,10 +96,6 @@ def _select_nights(from_night: int | None, night: int | None) -> range | None:
     if night:
         return range(night, night + 1)
     return drafts.ALL_NIGHTS[from_night - 1 :] if from_night else None
-
-
-def _today() -> date:
-    return datetime.now().astimezone().date()
 
 
 @click.group()
@@ -137,10 +130,7 @@ def assign(
     or fingerprint of a reader or till. A name includes replaced devices; after a replacement, assign the bar again.
     """
     nights = _select_nights(from_night, night)
-
-    async def work(office: TraderOffice) -> None:
-        echo_lines(await actions.assign(office, name, bars, nights, rate=rate, vat_rate=vat_rate, is_on_net=on_net))
-
+    work = partial(actions.assign, name=name, bars=bars, nights=nights, rate=rate, vat_rate=vat_rate, is_on_net=on_net)
     _at_office(work, **options)
 
 
@@ -151,11 +141,7 @@ def assign(
 def unassign(bars: Sequence[str], from_night: int | None, night: int | None, **options: Any) -> None:
     """Make bars the organiser's own again."""
     nights = _select_nights(from_night, night)
-
-    async def work(office: TraderOffice) -> None:
-        echo(await actions.unassign(office, bars, nights))
-
-    _at_office(work, **options)
+    _at_office(lambda office: actions.unassign(office, bars, nights), **options)
 
 
 @traders.command()
@@ -178,21 +164,10 @@ def pay(name: str, amount: str, when: datetime | None, *, received: bool, again:
     """
     day = None if when is None else when.date()
     try:
-        drafts.check_payment_day(day, _today())
+        drafts.check_payment_day(day, today())
     except drafts.Refused as error:
         raise click.UsageError(f"{error}.") from error
-
-    async def work(office: TraderOffice) -> None:
-        payment, is_new = await actions.pay(office, name, amount, day, _today(), received=received, again=again)
-        described = text.payment_text(payment, office.config.currency)
-        if is_new:
-            echo(f"Recorded {described}.")
-            echo_lines(text.payment_warnings(office.book, payment, office.config.currency))
-            echo(f"To undo this, run: tapmesh traders cancel-payment {payment_id(payment)}")
-        else:
-            echo(f"Already recorded: {described}. For a further payment, add --again.")
-
-    _at_office(work, **options)
+    _at_office(lambda office: actions.pay(office, name, amount, day, received=received, again=again), **options)
 
 
 @traders.command("cancel-payment")
@@ -200,11 +175,7 @@ def pay(name: str, amount: str, when: datetime | None, *, received: bool, again:
 @_office_options
 def cancel_payment(identifier: str, **options: Any) -> None:
     """Cancel a payment that was recorded by mistake. 'tapmesh traders list' shows its ID."""
-
-    async def work(office: TraderOffice) -> None:
-        echo(await actions.cancel_payment(office, identifier))
-
-    _at_office(work, **options)
+    _at_office(lambda office: actions.cancel_payment(office, identifier), **options)
 
 
 @traders.command()
@@ -231,32 +202,20 @@ def statement(
     again. Otherwise a new one replaces it, and shows the difference.
     """
 
-    async def work(office: TraderOffice) -> None:
+    async def work(office: TraderOffice) -> list[str]:
         presentation = Presentation(load_catalogue(texts), texts if texts in LANGUAGES else "", decimal_comma)
-        selected = [office.book.find(name) for name in names]
-        _make_directory(out)
-        if not (issues := await office.issue(selected, night, _today())):
-            raise LocalError("no trader has a bar in this period. Assign bars with 'tapmesh traders assign'")
-        for issue in issues:
-            office.write(issue, out, presentation)
+        issues = await actions.issue_statements(office, names, night, out, presentation)
         if as_json:
             rows = (
                 text.statement_fields(one.statement) | {"is_new": one.is_new, "evidence": f"{out / one.stem}.zip"}
                 for one in issues
             )
             print_json({"statements": list(rows)})
-        else:
-            echo_lines(text.issue_lines(issues))
-            echo(f"The files are in {out}. Give each trader only its own three, and the venue's certificate.")
+            return []
+        advice = f"The files are in {out}. Give each trader only its own three, and the venue's certificate."
+        return [*text.issue_lines(issues), advice]
 
     _at_office(work, **options)
-
-
-def _make_directory(path: Path) -> None:
-    try:
-        path.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        raise LocalError(f"{path} cannot be created: {error.strerror}. Nothing was changed") from error
 
 
 @traders.command("list")
@@ -275,9 +234,7 @@ def list_traders(source: Path | None, venue: Path | None, root_file: Path | None
             if office.views.root != sales.views.root:
                 raise LocalError(f"{source} and {venue} belong to different events")
             book = TraderBook.read(*{id(one): one for one in (sales, office)}.values())
-        if (config := sales.views.venue.document()) is None:
-            raise LocalError("the currency is unknown because no venue configuration has arrived: sync first")
-        overview = text.Overview(BarNightReader(sales, local_day), book, config)
+        overview = text.Overview(sales, book)
         if as_json:
             print_json(overview.fields())
         else:

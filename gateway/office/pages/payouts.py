@@ -2,35 +2,26 @@
 
 from __future__ import annotations
 
-import secrets
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import replace
-from datetime import date
+from datetime import date, datetime
 from typing import Final
 
-from gateway.office.commands.payout_connections import connect_office
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
+from gateway.office.payout_connections import connect_office
 from gateway.office.text import payouts as reports
-from gateway.upstreams.settlement import SettlementAddress, parse_upstream
-from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.office.payouts.bank_files import make_debtor
-from mesh.office.payouts.claims import Claims, open_claims
-from mesh.office.payouts.directory import DirectoryOffice, write_bank_files
+from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.claims import Imported, fetch_claims, open_with_views
+from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.payouts.payee import format_iban
-from mesh.office.payouts.planning import REASON_TEXTS, event_config, plan_run
-from mesh.office.payouts.procedure import cancel_run, export_run, record_returns, sign_run
-from mesh.office.payouts.release import Exporter, ExportOptions
-from mesh.office.payouts.runs import find_runs, select_by_id, select_run, short_id, total_minor
+from mesh.office.payouts.planning import REASON_TEXTS, Plan
+from mesh.office.payouts.procedure import Reversal, cancel_run, record_returns
+from mesh.office.payouts.release import ExportOptions
+from mesh.office.payouts.runs import SHORT_ID_DIGITS, find_runs, short_id, total_minor
 from mesh.office.payouts.selection import ClaimStatus
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import open_holdings
-from mesh.shell.service.notice_text import unix_ms
-from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
@@ -48,28 +39,10 @@ def parse_day(text: str) -> date | None:
         raise LocalError(f"{text!r} is not a date: write it like 2031-07-06") from error
 
 
-def today() -> date:
-    return date.today()  # noqa: DTZ011  # The local date is meant.
-
-
-@contextmanager
-def _open(form: Submission, *, use_page: bool) -> Iterator[tuple[Claims, Holdings]]:
-    with (
-        open_claims(form.venue, use_page=use_page and not form.flag("no_page")) as claims,
-        open_holdings(form.venue / MANAGER_DIRECTORY) as holdings,
-    ):
-        yield claims, holdings
-
-
-def _office(form: Submission, ledger: SettlementAddress | None = None) -> DirectoryOffice:
-    def sync() -> None:
-        form.sync()
-
-    if ledger is None and form.office.sync.ledger is not None:
-        ledger = parse_upstream(form.office.sync.ledger)
-    settings = form.office.network
-    network = {"mdns": settings.mdns, "interface": next(iter(settings.interfaces or ()), None)}
-    return replace(connect_office(form.venue, network, ledger), sync=sync)
+def _office(form: Submission) -> DirectoryOffice:
+    ledger, network = form.text("ledger") or form.office.sync.ledger, form.office.network
+    interface = next(iter(network.interfaces or ()), None)
+    return connect_office(form.venue, lambda address: form.sync(), ledger, interface, mdns=network.mdns)
 
 
 @routes.page("/payouts")
@@ -83,18 +56,20 @@ def payouts(visit: Visit) -> Page:
 
 @routes.action("/payouts/fetch", "Fetching claims")
 def fetch(form: Submission) -> Done:
-    with open_claims(form.venue, use_page=True) as claims:
-        return Done(reports.fetched_text(claims.fetch()))
+    return Done(reports.fetched_text(fetch_claims(form.venue)))
 
 
 @routes.action("/payouts/import", "Importing claims")
 def import_claims(form: Submission) -> Done:
     data, notes = form.upload("list", csv_bytes_max=CLAIM_LIST_BYTES_MAX), list[str]()
-    with _open(form, use_page=False) as (claims, holdings):
-        listed = claims.import_list(holdings.views, data, unix_ms(), notes.append, dry_run=True)
+
+    def review(listed: Imported) -> bool:
         lines = [*reports.import_lines(listed, dry_run=True), *notes]
         form.confirm("text_preview.html", button="Import", title="Import these claims?", lines=lines)
-        imported = claims.import_list(holdings.views, data, unix_ms(), notes.append, dry_run=False)
+        return True
+
+    with open_with_views(form.venue, use_page=False) as (claims, views):
+        imported = claims.import_list(views, data, notes.append, review)
     competing = imported.statuses[ClaimStatus.COMPETING]
     warnings = [f"Competing claims: {competing:,}. Show the claims, and choose one per wristband."] if competing else []
     return Done(*reports.import_lines(imported, dry_run=False), *warnings)
@@ -103,9 +78,9 @@ def import_claims(form: Submission) -> Done:
 @routes.action("/payouts/claims", "Reading the claims")
 def list_claims(form: Submission) -> Page:
     digits = "".join(filter(str.isalnum, form.text("number"))).lower()
-    with _open(form, use_page=False) as (claims, holdings):
+    with open_with_views(form.venue, use_page=False) as (claims, views):
         stored = [one for one in claims.store.load() if one.claim.wristband.hex().startswith(digits)]
-        listed = list(reports.claim_documents(holdings.views, stored, show_accounts=form.flag("show_accounts")))
+        listed = list(reports.claim_documents(views, stored, show_accounts=form.flag("show_accounts")))
     listed.sort(key=lambda claim: claim["status"] != ClaimStatus.COMPETING)
     return Page("claims.html", claims=listed[:_ROWS_SHOWN_MAX], counts=Counter(claim["status"] for claim in listed))
 
@@ -113,33 +88,33 @@ def list_claims(form: Submission) -> Page:
 @routes.action("/payouts/decide", "Recording the decision")
 def decide(form: Submission) -> Done:
     verb, name = ("Choose", form.text("choose")) if form.flag("choose") else ("Reject", form.text("reject"))
-    with _open(form, use_page=True) as (claims, holdings):
-        claim, _ = claims.find(name)
+
+    def review(claim: Claim) -> None:
         payee = "a donation" if claim.payee is None else f"{claim.payee.name}, {format_iban(claim.payee.account)}"
         lines = [f"Wristband {wristband_number(claim.wristband)}: {payee}."]
         lines += ["The wristband's other claims will be rejected."] if form.flag("choose") else []
         form.confirm("text_preview.html", button=verb, title=f"{verb} this claim?", lines=lines)
+
+    with open_with_views(form.venue, use_page=not form.flag("no_page")) as (claims, views):
         if form.flag("choose"):
-            claim, rejected = claims.choose(holdings.views, name)
-            outcome = f"Chose claim {short_id(claim.id)}, and rejected {len(rejected)} more"
-        else:
-            claim = claims.reject(holdings.views, name)
-            outcome = f"Rejected claim {short_id(claim.id)}"
-    return Done(f"{outcome} for wristband {wristband_number(claim.wristband)}.", to="/payouts")
+            return Done(*reports.chosen_lines(*claims.choose(views, name, review)), to="/payouts")
+        return Done(f"Rejected {reports.claim_text(claims.reject(views, name, review))}.", to="/payouts")
 
 
 @routes.action("/payouts/run", "Preparing the payout run")
 def run(form: Submission) -> Done | Page:
-    with _open(form, use_page=True) as (claims, holdings):
-        claims.fetch()
-        plan = plan_run(holdings, claims.store.load(), allow_missing_taps=form.flag("allow_missing_taps"))
     labels = {method.name.lower(): label for method, label in reports.METHOD_LABELS.items()}
-    context = {"plan": reports.plan_document(plan, None), "methods": labels, "reasons": REASON_TEXTS}
-    if plan.obstacles or not plan.payments:
-        return Page("run.html", rows_max=_ROWS_SHOWN_MAX, **context)
-    form.confirm("run_preview.html", button="Sign the run", rows_max=_ROWS_SHOWN_MAX, **context)
-    open_authority(form.venue / AUTHORITY_DIRECTORY).require_up_to_date()
-    sign_run(_office(form), plan, claims.commitments, run_id := secrets.token_bytes(ID_BYTES))
+    context = {"methods": labels, "reasons": REASON_TEXTS, "rows_max": _ROWS_SHOWN_MAX}
+
+    def review(plan: Plan) -> bool:
+        if can_sign := bool(plan.payments) and not plan.obstacles:
+            form.confirm("run_preview.html", button="Sign the run", plan=reports.plan_document(plan, None), **context)
+        return can_sign
+
+    use_page, allow_missing_taps = not form.flag("no_page"), form.flag("allow_missing_taps")
+    plan, run_id = _office(form).create_run(review, use_page=use_page, allow_missing_taps=allow_missing_taps)
+    if run_id is None:
+        return Page("run.html", plan=reports.plan_document(plan, None), **context)
     return Done(f"Signed run {short_id(run_id)}. No money moves until you export it and submit the files.")
 
 
@@ -147,41 +122,40 @@ def run(form: Submission) -> Done | Page:
 def export(form: Submission) -> Done:
     account = form.text("holder"), form.text("iban"), form.text("bic")
     debtor = make_debtor(*account) if any(account) else None
-    options = ExportOptions(today(), debtor, parse_day(form.text("day")), form.flag("decimal_comma"))
-    ledger = parse_upstream(form.text("ledger")) if form.text("ledger") else None
-    office, directory = _office(form, ledger), export_directory(form.venue, _BANK_FILES)
-    with open_claims(form.venue, use_page=not form.flag("no_page")) as claims:
-        claims.fetch()
-        exporter = Exporter(claims.store.load(), claims.commitments, options)
-    result = export_run(office, form.text("run"), exporter)
-    paths = write_bank_files(directory, result)
+    today = datetime.now().astimezone().date()
+    options = ExportOptions(today, debtor, parse_day(form.text("day")), form.flag("decimal_comma"))
+    office, directory = _office(form), export_directory(form.venue, _BANK_FILES)
+    result, paths = office.export(form.text("run"), options, directory, use_page=not form.flag("no_page"))
     links = {f"Download {path.name}": download_address(path) for path in paths}
     return Done(*filter(None, reports.export_lines(result, paths)), links=links)
 
 
 @routes.action("/payouts/cancel", "Cancelling the run")
 def cancel(form: Submission) -> Done:
-    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        chosen = select_run(holdings.views, form.text("run"))
-        pending, money = chosen.in_state(PayoutState.PENDING), event_config(holdings.views).currency.format
-    lines = [f"Payouts that are signed but not exported: {len(pending):,}, {money(total_minor(pending))}."]
-    form.confirm("text_preview.html", button="Cancel the run", title=f"Cancel run {chosen.name}?", lines=lines)
-    cancelled = cancel_run(_office(form), chosen.id.hex())
-    return Done(f"Payouts cancelled: {len(cancelled):,}. The next run includes their claims.")
+    def review(reversal: Reversal) -> None:
+        total, name = reversal.currency.format(total_minor(reversal.payouts)), form.text("run")[:SHORT_ID_DIGITS]
+        lines = [f"Payouts that are signed but not exported: {len(reversal.payouts):,}, {total}."]
+        if any(payout.state is PayoutState.IN_DOUBT for payout in reversal.payouts):
+            lines.append("This run is in doubt. Cancel it only if your bank has never received its files.")
+        form.confirm("text_preview.html", button="Cancel the run", title=f"Cancel run {name}?", lines=lines)
+
+    cancelled = cancel_run(_office(form), form.text("run"), review)
+    return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. The next run includes their claims.")
 
 
 @routes.action("/payouts/returned", "Recording the returned transfer")
 def returned(form: Submission) -> Done:
-    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        known = {payout.id: payout for payout in holdings.views.cards.payouts.all()}
-        amount = event_config(holdings.views).currency.format
-    payout = select_by_id(known, form.text("payment"), "payment", "see your bank statement. Nothing was changed")
-    subject = f"{amount(payout.body.amount_minor)} for wristband {wristband_number(payout.body.card)}"
-    lines = [
-        f"Payment {payout.id.hex()}: {subject}.",
-        "This restores the balance, and cannot be undone. Confirm only if your bank statement shows the money.",
-    ]
-    form.confirm("text_preview.html", button="Record", title="Record a returned transfer?", lines=lines)
-    (before,) = record_returns(_office(form), [payout.id.hex()])
-    verb = "was already" if before.is_reversed else "is"
-    return Done(f"The transfer of {subject} {verb} recorded as returned. The guest can claim again.")
+    def describe(reversal: Reversal) -> str:
+        body = reversal.payouts[0].body
+        return f"{reversal.currency.format(body.amount_minor)} for wristband {wristband_number(body.card)}"
+
+    def review(reversal: Reversal) -> None:
+        lines = [
+            f"Payment {reversal.payouts[0].id.hex()}: {describe(reversal)}.",
+            "This restores the balance, and cannot be undone. Confirm only if your bank statement shows the money.",
+        ]
+        form.confirm("text_preview.html", button="Record", title="Record a returned transfer?", lines=lines)
+
+    result = record_returns(_office(form), [form.text("payment")], review)
+    verb = "was already" if result.payouts[0].is_reversed else "is"
+    return Done(f"The transfer of {describe(result)} {verb} recorded as returned. The guest can claim again.")

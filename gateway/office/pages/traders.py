@@ -12,15 +12,13 @@ import trio
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import parse_night
 from gateway.office.pages.exports import export_directory, list_exports
-from gateway.office.pages.payouts import parse_day, today
+from gateway.office.pages.payouts import parse_day
 from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
-from mesh.office.payouts.planning import event_config
 from mesh.office.traders import actions, drafts, text
-from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.figures import amount_due
-from mesh.office.traders.office import Presentation, TraderOffice, local_day, open_trader_office
+from mesh.office.traders.office import Presentation, TraderOffice, at_office
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.translations import LANGUAGES, load_catalogue
@@ -33,11 +31,7 @@ routes = Routes()
 
 
 def _at_office(form: Submission, work: Callable[[TraderOffice], Awaitable[_Result]]) -> _Result:
-    async def run() -> _Result:
-        async with open_trader_office(form.venue) as office:
-            return await work(office)
-
-    return trio.run(run)
+    return trio.run(at_office, form.venue, work)[0]
 
 
 @routes.page("/traders")
@@ -60,8 +54,7 @@ def traders(visit: Visit) -> Page:
 @routes.action("/traders/due", "Computing the amounts due")
 def amounts_due(form: Submission) -> Page:
     with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        reader = BarNightReader(holdings, local_day, form.progress)
-        overview = text.Overview(reader, TraderBook.read(holdings), event_config(holdings.views))
+        overview = text.Overview(holdings, TraderBook.read(holdings), form.progress)
         return Page("traders_due.html", overview=overview.fields())
 
 
@@ -73,7 +66,7 @@ def assign(form: Submission) -> Done:
     if form.flag("unassign"):
         if not bars:
             raise LocalError("select at least one bar. Nothing was changed")
-        return Done(_at_office(form, lambda office: actions.unassign(office, bars, nights)))
+        return Done(*_at_office(form, lambda office: actions.unassign(office, bars, nights)))
     rate, vat_rate = (drafts.parse_rate(form.text(name)) if form.text(name) else None for name in ("rate", "vat_rate"))
     name, is_on_net = form.text("trader"), {"net": True, "gross": False}.get(form.text("base"))
     lines = _at_office(
@@ -85,29 +78,21 @@ def assign(form: Submission) -> Done:
 
 @routes.action("/traders/pay", "Recording the payment")
 def pay(form: Submission) -> Done:
-    drafts.check_payment_day(day := parse_day(form.text("day")), today())
-
-    async def work(office: TraderOffice) -> Done:
-        flags = {"received": form.flag("received"), "again": form.flag("again")}
-        payment, is_new = await actions.pay(office, form.text("trader"), form.text("amount"), day, today(), **flags)
-        described = text.payment_text(payment, office.config.currency)
-        if not is_new:
-            return Done(f"Already recorded: {described}. Nothing was changed.")
-        return Done(f"Recorded {described}.", *text.payment_warnings(office.book, payment, office.config.currency))
-
-    return _at_office(form, work)
+    name, amount, day = form.text("trader"), form.text("amount"), parse_day(form.text("day"))
+    flags = {"received": form.flag("received"), "again": form.flag("again")}
+    return Done(*_at_office(form, lambda office: actions.pay(office, name, amount, day, **flags)))
 
 
 @routes.action("/traders/cancel-payment", "Cancelling the payment")
 def cancel_payment(form: Submission) -> Done:
-    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        payment, _ = drafts.draft_cancellation(TraderBook.read(holdings), form.text("payment"))
-        lines = [f"The {text.payment_text(payment, event_config(holdings.views).currency)} will no longer count."]
-    form.confirm("text_preview.html", button="Cancel the payment", title="Cancel this payment?", lines=lines)
-    return Done(_at_office(form, lambda office: actions.cancel_payment(office, form.text("payment"))))
+    def review(payment: str) -> None:
+        lines = [f"The {payment} will no longer count."]
+        form.confirm("text_preview.html", button="Cancel the payment", title="Cancel this payment?", lines=lines)
+
+    return Done(*_at_office(form, lambda office: actions.cancel_payment(office, form.text("payment"), review)))
 
 
-@routes.action("/traders/statements", "Computing the statements")
+@routes.action("/traders/statements", "Computing and writing the statements")
 def issue_statements(form: Submission) -> Done:
     night = parse_night(form.text("night")) if form.text("night") else None
     language, decimal_comma = form.text("language"), form.flag("decimal_comma")
@@ -115,21 +100,14 @@ def issue_statements(form: Submission) -> Done:
         raise LocalError(f"choose one of these languages: {', '.join(LANGUAGES)}")
     presentation = Presentation(load_catalogue(language), language, decimal_comma)
     directory = export_directory(form.venue, f"{_STATEMENTS}-{language}{'-decimal-comma' if decimal_comma else ''}")
-
-    async def work(office: TraderOffice) -> Done:
-        selected = [office.book.find(form.text("trader"))] if form.text("trader") else []
-        if not (issues := await office.issue(selected, night, today(), form.progress)):
-            raise LocalError("no trader has a bar in this period. Assign bars first")
-        form.step("Writing the statements")
-        for done, issue in enumerate(issues):
-            form.progress(done, len(issues))
-            office.write(issue, directory, presentation)
-        new = sum(issue.is_new for issue in issues)
-        provisional = sum(issue.statement.contents.is_provisional for issue in issues)
-        return Done(
-            f"Statements: {new} new and {len(issues) - new} unchanged, of which {provisional} provisional.",
-            f"Download them below, or find them in {directory}. Give each trader only its own files.",
-            *text.issue_warnings(issues),
-        )
-
-    return _at_office(form, work)
+    names = [form.text("trader")] if form.text("trader") else []
+    issues = _at_office(
+        form, lambda office: actions.issue_statements(office, names, night, directory, presentation, form.progress)
+    )
+    new = sum(issue.is_new for issue in issues)
+    provisional = sum(issue.statement.contents.is_provisional for issue in issues)
+    return Done(
+        f"Statements: {new} new and {len(issues) - new} unchanged, of which {provisional} provisional.",
+        f"Download them below, or find them in {directory}. Give each trader only its own files.",
+        *text.issue_warnings(issues),
+    )

@@ -12,12 +12,14 @@ from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.entries.bank_payout import PayoutMethod
 from mesh.formatting.table import format_section, format_table, join_sections
+from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Fetched, Imported
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
 from mesh.office.payouts.procedure import Export
 from mesh.office.payouts.runs import Run, short_id, total_minor
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
+from mesh.remedies import CancelRun, ListCases, ListClaims, advise, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.payable import Hold
 from mesh.views.wristbands.number import wristband_number
@@ -37,15 +39,22 @@ STATE_LABELS: Final = {
     PayoutState.CANCELLED: "cancelled",
     PayoutState.IN_DOUBT: "in doubt",
 }
-_CASES: Final = "Resolve the case; see 'tapmesh cases list'."
+_CASES: Final = advise("Resolve the case", ListCases().phrase("; see '{}'", ""), ".")
 _REMEDIES: Final[dict[Reason, str]] = {
     Hold.BLOCKED: _CASES,
     Hold.DOUBLE_REISSUE: _CASES,
-    Hold.MISSING_TAPS: "Sync the missing reader. If it is lost for good, add --allow-missing-taps.",
-    Hold.RIVAL_PAYOUT: "Export the other run, or sign a new one if it is cancelled; see 'tapmesh payouts list'.",
-    Hold.PAYOUT_IN_DOUBT: "Check your bank statement, then use 'tapmesh payouts confirm' or 'cancel'.",
+    Hold.MISSING_TAPS: advise(
+        "Sync the missing reader. If it is lost for good, ",
+        option("add --allow-missing-taps.", "tick 'Also pay wristbands whose taps have not all synced'."),
+    ),
+    Hold.RIVAL_PAYOUT: advise(
+        "Export the other run, or sign a new one if it is cancelled", option("; see 'tapmesh payouts list'"), "."
+    ),
+    Hold.PAYOUT_IN_DOUBT: advise(
+        "Check your bank statement, then use 'tapmesh payouts confirm' or ", CancelRun().phrase("'cancel'"), "."
+    ),
     Hold.OVERDRAWN: "The next run pays what is left.",
-    ClaimHold.COMPETING: "See 'tapmesh payouts claims --competing', then use 'tapmesh payouts choose'.",
+    ClaimHold.COMPETING: ListClaims().phrase("See '{} --competing', then use 'tapmesh payouts choose'.", "Choose one."),
     ClaimHold.UNKNOWN_WRISTBAND: "Sync the office, or reject the claim.",
     ClaimHold.REPLACED_WRISTBAND: (
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
@@ -74,6 +83,16 @@ def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
         yield f"WARNING: already paid out for another claim, and not paid again: {numbers}."
 
 
+def chosen_lines(chosen: Claim, rejected: Sequence[Claim]) -> Iterator[str]:
+    yield f"Chose {claim_text(chosen)}."
+    if rejected:
+        yield f"Rejected: {', '.join(short_id(claim.id) for claim in rejected)}."
+
+
+def claim_text(claim: Claim) -> str:
+    return f"claim {short_id(claim.id)} for wristband {wristband_number(claim.wristband)}"
+
+
 def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency) -> list[str]:
     """Return a table of the number and sum of payments by method."""
     counts, sums = Counter[PayoutMethod](), Counter[PayoutMethod]()
@@ -91,11 +110,12 @@ def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list
     for reason, text in REASON_TEXTS.items():
         if group := [one for one in held if reason in one.reasons]:
             rows = [(wristband_number(one.wristband), currency.format(one.amount_minor)) for one in group]
-            more = [f"and {len(rows) - _HELD_SHOWN_MAX:,} more; --json lists all"] * (len(rows) > _HELD_SHOWN_MAX)
-            heading = f"{text[0].upper()}{text[1:]}. {_REMEDIES[reason]}"
-            lines += format_section(heading, [*format_table(rows[:_HELD_SHOWN_MAX], "<>"), *more])
+            lines.append(advise(f"  {text[0].upper()}{text[1:]}. ", _REMEDIES[reason]))
+            lines += (f"    {row}" for row in format_table(rows[:_HELD_SHOWN_MAX], "<>"))
+            if (more := len(rows) - _HELD_SHOWN_MAX) > 0:
+                lines.append(advise(f"    and {more:,} more", option("; --json lists all")))
     total = currency.format(sum(one.amount_minor for one in held))
-    return format_section(f"{title}: {format_count(len(held), 'wristband')}, {total}", lines)
+    return [f"{title}: {format_count(len(held), 'wristband')}, {total}", *lines] if lines else []
 
 
 def held_fields(held: HeldBack) -> Document:

@@ -15,9 +15,9 @@ from stdnum import bic as stdnum_bic
 
 from mesh.core.csv_export import NameCell, NumberCell, encode_csv
 from mesh.core.currency import Currency
-from mesh.errors import LocalError
 from mesh.office.payouts.payee import SEPA_COUNTRIES, BadPayee, Payee, parse_iban
 from mesh.office.payouts.sepa_text import has_sepa_spelling, to_sepa_text
+from mesh.remedies import Refusal, option
 
 SEPA_CURRENCY: Final = "EUR"
 CSV_COLUMNS: Final = ("payment_id", "name", "account", "bic", "country", "address", "amount", "currency", "reference")
@@ -38,15 +38,15 @@ class Debtor:
 def make_debtor(name: str, iban: str, bic: str = "") -> Debtor:
     """Normalise and check the account to pay from, or raise `LocalError`."""
     if not any(map(str.isalpha, name)) or not has_sepa_spelling(name):
-        raise LocalError("--name must give the holder of the account to pay from, in Latin letters")
+        raise Refusal(option("--name must give", "enter"), " the holder of the account to pay from, in Latin letters")
     try:
         iban = parse_iban(iban)
     except BadPayee as error:
-        raise LocalError(f"--iban must give the account to pay from, but {error}") from error
+        raise Refusal(option("--iban", "the IBAN"), f" must give the account to pay from, but {error}") from error
     if iban[:2] not in SEPA_COUNTRIES:
-        raise LocalError("--iban must be an account in a SEPA country")
+        raise Refusal(option("--iban must be", "pay from"), " an account in a SEPA country")
     if bic and not (bic.isascii() and stdnum_bic.is_valid(bic)):
-        raise LocalError("--bic is not a valid BIC, which has 8 or 11 letters and digits")
+        raise Refusal(option("--bic", "this"), " is not a valid BIC, which has 8 or 11 letters and digits")
     return Debtor(to_sepa_text(name, _NAME_CHARS_MAX), iban, stdnum_bic.compact(bic))
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import secrets
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -14,18 +14,21 @@ from mesh.office.payouts.claim import BadClaim, Claim, seal_claim
 from mesh.office.payouts.claim_import import WristbandIndex, read_claims
 from mesh.office.payouts.claim_store import ClaimStore, open_claim_store
 from mesh.office.payouts.commitments import Commitments
-from mesh.office.payouts.guest_page import GuestPageClient, claim_key
+from mesh.office.payouts.guest_page import GuestPageClient, claim_key, page_errors
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims, destination
+from mesh.remedies import ListClaims, SetGuestPage, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
+from mesh.shell.service.notice_text import unix_ms
 from mesh.spreadsheets.grid import Note
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
 _SEED_BYTES: Final = 32
+_Review = Callable[[Claim], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +46,7 @@ class Imported:
     new: int
     known: int
     statuses: Counter[ClaimStatus]
-    """Of all the list's claims. Empty after a dry run."""
+    """Of all the list's claims. Empty in a preview."""
     already_paid: Sequence[bytes] = ()
     """The wristbands of the new claims whose balance has gone to another claim."""
 
@@ -90,21 +93,23 @@ class Claims:
         sealed = ((claim.id, seal_claim(claim, key, secrets.token_bytes(_SEED_BYTES))) for claim in claims)
         self.store.add(sealed, from_page=False)
 
-    def import_list(self, views: DeviceViews, data: bytes, now_ms: int, note: Note, *, dry_run: bool) -> Imported:
-        """Store the new claims of a CSV file or workbook, all or none. Raises `LocalError`."""
-        listed = read_claims(data, WristbandIndex(views.cards.cards()), self.commitments, now_ms, note=note)
-        known, statuses = self.store.ids(), Counter[ClaimStatus]()
+    def import_list(self, views: DeviceViews, data: bytes, note: Note, review: Callable[[Imported], bool]) -> Imported:
+        """Store the new claims of a CSV file or workbook, all or none, if `review` agrees. Raises `LocalError`."""
+        listed = read_claims(data, WristbandIndex(views.cards.cards()), self.commitments, unix_ms(), note=note)
+        known = self.store.ids()
         new = [claim for claim in listed if claim.id not in known]
-        if not dry_run:
-            self.add(new)
-            groups, payouts = by_wristband(self.store.load()), views.cards.payouts
-            statuses.update(classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
         paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
-        return Imported(len(new), len(listed) - len(new), statuses, list(paid))
+        if not review(preview := Imported(len(new), len(listed) - len(new), Counter(), list(paid))):
+            return preview
+        self.add(new)
+        groups, payouts = by_wristband(self.store.load()), views.cards.payouts
+        statuses = (classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
+        return replace(preview, statuses=Counter(statuses))
 
-    def choose(self, views: DeviceViews, name: str) -> tuple[Claim, list[Claim]]:
+    @page_errors("The choice is recorded at the office")
+    def choose(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> tuple[Claim, list[Claim]]:
         """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones."""
-        chosen, group = self.find(name)
+        chosen, group = self._find(name)
         versions = [
             StoredClaim(one.claim, decision=Decision.CHOSEN) for one in group if one.claim.original == chosen.original
         ]
@@ -112,23 +117,26 @@ class Claims:
         if status is not ClaimStatus.ACTIVE:
             cause = "its transfer was returned" if status is ClaimStatus.RETURNED else "the guest has corrected it"
             raise PayoutRefused(f"claim {short_id(chosen.id)} cannot be paid, because {cause}. Nothing was changed")
+        review(chosen)
         rejected = [one for one in group if one.claim.original != chosen.original]
         self.store.decide([*((one.claim.id, Decision.REJECTED) for one in rejected), (chosen.id, Decision.CHOSEN)])
         self._withdraw_from_page(views, rejected)
         return chosen, [one.claim for one in rejected]
 
-    def reject(self, views: DeviceViews, name: str) -> Claim:
+    @page_errors("The claim is rejected at the office")
+    def reject(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> Claim:
         """Reject a claim, and the wristband's other claims for the same account."""
-        claim, group = self.find(name)
+        claim, group = self._find(name)
+        review(claim)
         rejected = [one for one in group if destination(one.claim) == destination(claim)]
         self.store.decide((one.claim.id, Decision.REJECTED) for one in rejected)
         self._withdraw_from_page(views, rejected)
         return claim
 
-    def find(self, name: str) -> tuple[Claim, list[StoredClaim]]:
+    def _find(self, name: str) -> tuple[Claim, list[StoredClaim]]:
         """Return a claim, and all claims for its wristband."""
         claims = self.store.load()
-        hint = "'tapmesh payouts claims' lists the claims. Nothing was changed"
+        hint = advise(ListClaims().phrase("'{}' lists the claims"), ". Nothing was changed")
         claim = select_by_id({one.claim.id: one.claim for one in claims}, name, "claim", hint)
         return claim, [one for one in claims if one.claim.wristband == claim.wristband]
 
@@ -147,6 +155,7 @@ class Claims:
             self.page.erase_claims(unpaid)
             self.store.withdraw(unpaid)
 
+    @page_errors("Nothing was erased at the office")
     def erase(self, views: DeviceViews, numbers: Collection[str] | None, paid_before_ms: int | None = None) -> int:
         """Delete all claims of these wristbands, or of all if None, here and on the page. Return their number.
 
@@ -192,3 +201,16 @@ def open_claims(venue: Path, page_address: str | None = None, *, use_page: bool 
     page = GuestPageClient(authority, page_address) if use_page and page_address else None
     with open_claim_store(venue, claim_key(authority)) as store:
         yield Claims(store, Commitments(authority.key.private_bytes_raw()), page)
+
+
+@contextmanager
+def open_with_views(venue: Path, page: str | None = None, *, use_page: bool) -> Iterator[tuple[Claims, DeviceViews]]:
+    with open_claims(venue, page, use_page=use_page) as claims, open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        yield claims, holdings.views
+
+
+def fetch_claims(venue: Path, page_address: str | None = None) -> Fetched:
+    with open_claims(venue, page_address, use_page=True) as claims:
+        if claims.page is None:
+            raise PayoutRefused("the event has no guest page. Set one", SetGuestPage().phrase(" with '{} URL'", ""))
+        return claims.fetch()

@@ -1,8 +1,9 @@
-"""An event directory as the `Office` of :mod:`mesh.office.payouts.procedure`, and the writing of bank files."""
+"""An event directory as the `Office` of :mod:`mesh.office.payouts.procedure`, with its claims and bank files."""
 
 from __future__ import annotations
 
 import os
+import secrets
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -13,12 +14,17 @@ import trio
 
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
+from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
 from mesh.office.manager import open_manager
-from mesh.office.payouts.procedure import Entries, Export, Heads
+from mesh.office.payouts.claims import Fetched, open_claims
+from mesh.office.payouts.guest_page import page_errors
+from mesh.office.payouts.planning import Plan, plan_run
+from mesh.office.payouts.procedure import Entries, Export, Heads, export_run, sign_run
+from mesh.office.payouts.release import Exporter, ExportOptions
 from mesh.shell.devices.device import require_edit_quota
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.files import write_new_file
@@ -33,6 +39,38 @@ class DirectoryOffice:
     venue: Path
     sync: Callable[[], None]
     ledger_heads: Callable[[], Heads]
+
+    def create_run(
+        self,
+        review: Callable[[Plan], bool],
+        page: str | None = None,
+        *,
+        use_page: bool,
+        allow_missing_taps: bool,
+        on_fetched: Callable[[Fetched], None] = lambda _: None,
+    ) -> tuple[Plan, bytes | None]:
+        """Fetch new claims, plan a run, and sign it if `review` agrees. Return the plan, and the id of a signed run."""
+        with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
+            if claims.page is not None:
+                on_fetched(claims.fetch())
+            with self.holdings() as holdings:
+                plan = plan_run(holdings, claims.store.load(), allow_missing_taps=allow_missing_taps)
+            del holdings  # Signing loads the views again.
+        if not (review(plan) and plan.payments):
+            return plan, None
+        open_authority(self.venue / AUTHORITY_DIRECTORY).require_up_to_date()
+        sign_run(self, plan, claims.commitments, run_id := secrets.token_bytes(ID_BYTES))
+        return plan, run_id
+
+    def export(
+        self, name: str | None, options: ExportOptions, directory: Path, page: str | None = None, *, use_page: bool
+    ) -> tuple[Export, list[Path]]:
+        """Fetch new claims, release a run, and write its files. Call :func:`prepare_directory` first."""
+        with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("No file was written"):
+            claims.fetch()
+            exporter = Exporter(claims.store.load(), claims.commitments, options)
+        result = export_run(self, name, exporter)
+        return result, _write_bank_files(directory, result)
 
     def holdings(self) -> AbstractContextManager[Holdings]:
         collect_closed_devices()
@@ -75,7 +113,7 @@ def prepare_directory(directory: Path) -> None:
         raise LocalError(f"{directory} is not writable. Nothing was changed")
 
 
-def write_bank_files(directory: Path, export: Export) -> list[Path]:
+def _write_bank_files(directory: Path, export: Export) -> list[Path]:
     """Write files that only their owner can read. An existing file is kept, and must have the same contents."""
     contents = {} if export.files is None else {"xml": export.files.xml, "csv": export.files.csv}
     paths = {directory / f"payouts-{export.run.name}.{suffix}": data for suffix, data in contents.items() if data}

@@ -9,7 +9,7 @@ import base64
 import hmac
 import json
 from collections.abc import Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from itertools import islice
@@ -17,9 +17,10 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from mesh.core.access_code import parse_page_address
-from mesh.errors import LocalError
 from mesh.limits import CLAIMS_PER_REQUEST_MAX, SEALED_CLAIM_BYTES_MAX
+from mesh.messages import message_of
 from mesh.office.payouts.claim import ClaimKey
+from mesh.remedies import Refusal, WriteGuestPageSettings, option
 from mesh.shell.identity.authority import Authority
 
 TOKEN_DOMAIN: Final = b"tapmesh/guest-page-token/1"
@@ -27,8 +28,18 @@ _TIMEOUT_S: Final = 60
 _RESPONSE_BYTES_MAX: Final = 2 * CLAIMS_PER_REQUEST_MAX * SEALED_CLAIM_BYTES_MAX
 
 
-class GuestPageError(LocalError):
+class GuestPageError(Refusal):
     """The guest page is unreachable, refused the office, or sent an invalid response."""
+
+
+@contextmanager
+def page_errors(consequence: str) -> Iterator[None]:
+    """Add to an error of the guest page what it means for the action."""
+    try:
+        yield
+    except GuestPageError as error:
+        skip = option("add --no-page", "tick 'The guest page has been shut down'")
+        raise GuestPageError(message_of(error), f". {consequence}. If the page has been shut down, ", skip) from error
 
 
 def claim_key(authority: Authority) -> ClaimKey:
@@ -110,7 +121,8 @@ class GuestPageClient:
         if status == HTTPStatus.UNAUTHORIZED:
             raise GuestPageError(
                 f"the guest page at {self._address} does not accept this office. Check that its settings file was "
-                "written for this event by 'tapmesh guest-page settings'"
+                "written for this event",
+                WriteGuestPageSettings().phrase(" by '{}'", ""),
             )
         if status != HTTPStatus.OK:
             raise GuestPageError(

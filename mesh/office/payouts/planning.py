@@ -16,6 +16,7 @@ from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.office.payouts.sepa_text import has_sepa_spelling
+from mesh.remedies import EndEvent, ShowNight, UseNewestRules, advise
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.completeness import awaited_devices, measure_nights
@@ -136,10 +137,8 @@ def signing_obstacle(holdings: Holdings) -> str | None:
     if holdings.certificate.serial in holdings.views.trust.revocations:
         return f"this office's manager, {holdings.certificate.name}, is revoked. Use another manager"
     if holdings.views.money_rules() < RULES_BANK_PAYOUTS:
-        return (
-            f"bank payouts need accounting rules version {RULES_BANK_PAYOUTS}. Upgrade all devices, then run "
-            "'tapmesh venue edit --newest-rules'"
-        )
+        cause = f"bank payouts need accounting rules version {RULES_BANK_PAYOUTS}"
+        return advise(cause, ". Upgrade all devices, then ", UseNewestRules())
     return None
 
 
@@ -150,8 +149,9 @@ def _find_obstacles(holdings: Holdings) -> Iterator[str]:
     if not has_ledger(views):
         yield "the event has no settlement service, which bank payouts need. Enrol one, and a gateway"
     if views.closes.last_night() is None:
-        yield "the event has not ended. After the last night, run 'tapmesh night end-event'"
+        yield advise("the event has not ended. After the last night, ", EndEvent())
     if awaited := awaited_devices(measure_nights(holdings, find_nights(views))):
         names, more = sorted(one.part.device.name for one in awaited), len(awaited) - _NAMES_SHOWN_MAX
         listed = ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
-        yield f"a night is still waiting for {listed}. Close and sync each, or write it off; see 'tapmesh night'"
+        report = ShowNight().phrase("; see '{}'", "")
+        yield advise(f"a night is still waiting for {listed}. Close and sync each, or write it off", report)

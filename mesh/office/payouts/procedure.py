@@ -7,7 +7,7 @@ office of the later one thus sees the earlier one, and refuses (docs/spec/payout
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from typing import Final, Protocol, TypeAlias
@@ -16,16 +16,19 @@ from mesh.core.currency import Currency
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind
 from mesh.entries.bank_payout import PayoutRelease, PayoutReversal, ReversalReason
+from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.planning import HeldBack, Plan, entry_reader, event_config, signing_obstacle
-from mesh.office.payouts.release import BankFiles, Exporter
+from mesh.office.payouts.release import BankFiles, Exporter, withdrawal_command
 from mesh.office.payouts.runs import PayoutRefused, Run, select_by_id, select_run
+from mesh.remedies import CancelRun, SignRun, option
 from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""
 Entries: TypeAlias = Sequence[tuple[Kind, bytes]]
+_Review: TypeAlias = Callable[["Reversal"], None]
 
 _STALLED_SYNCS_MAX: Final = 4
 
@@ -59,6 +62,13 @@ class Export:
 
 
 @dataclass(frozen=True, slots=True)
+class Reversal:
+    payouts: Sequence[SignedPayout]
+    """As they were before they were cancelled or returned."""
+    currency: Currency
+
+
+@dataclass(frozen=True, slots=True)
 class _Draft:
     run_id: bytes
     entries: Entries
@@ -69,7 +79,7 @@ class _Draft:
 def sign_run(office: Office, plan: Plan, commitments: Commitments, run_id: bytes) -> None:
     """Sign one payout per payment. `run_id` must be 16 fresh random bytes. An interruption leaves a smaller run."""
     if plan.obstacles:
-        raise PayoutRefused(f"nothing was signed, because {'. Also, '.join(plan.obstacles)}")
+        raise PayoutRefused("nothing was signed, because ", join(". Also, ", plan.obstacles))
     payouts = (
         one.payable.draft(run_id, one.claim.id, one.method, commitments.payee(run_id, one.claim))
         for one in plan.payments
@@ -110,27 +120,28 @@ def _require_pending(run: Run) -> None:
     if run.in_state(PayoutState.PENDING):
         return
     if run.in_state(PayoutState.IN_DOUBT):
-        raise PayoutRefused(
-            f"run {run.name} was signed by a revoked manager. Run 'tapmesh payouts cancel {run.name}', then sign again"
-        )
-    raise PayoutRefused(f"run {run.name} was cancelled. Sign a new one with 'tapmesh payouts run --sign'")
+        cancel = CancelRun(run.name).phrase("Run '{}'", "Cancel it")
+        raise PayoutRefused(f"run {run.name} was signed by a revoked manager. ", cancel, ", then sign again")
+    raise PayoutRefused(f"run {run.name} was cancelled. Sign a new one", SignRun().phrase(" with '{}'", ""))
 
 
-def cancel_run(office: Office, name: str, *, not_submitted: bool = False) -> list[SignedPayout]:
-    """Cancel a run's unreleased payouts, and return them. The claims stay in force.
+def cancel_run(office: Office, name: str, review: _Review = lambda _: None, *, not_submitted: bool = False) -> Reversal:
+    """Cancel a run's unreleased payouts. The claims stay in force.
 
     With `not_submitted`, the organiser states that the bank will never execute the run's files, so released payouts
     are cancelled too.
     """
     with office.holdings() as holdings:
-        run = _select(holdings, name)
+        run, currency = _select(holdings, name), event_config(holdings.views).currency
     unreversed = [payout for payout in run.payouts if not payout.is_reversed]
     unreleased = [payout for payout in unreversed if not payout.was_released]
     released = [payout for payout in unreversed if payout.was_released]
     if released and not not_submitted and not unreleased:
         raise PayoutRefused(
             f"run {run.name} was exported, so the bank may have paid it. If the bank rejected the files or never got "
-            "them, destroy all copies and add --not-submitted. Nothing was changed"
+            "them, destroy all copies and ",
+            option("add --not-submitted", f"run '{withdrawal_command(run.id)}'"),
+            ". Nothing was changed",
         )
     if not_submitted and run.in_state(PayoutState.RETURNED):
         raise PayoutRefused(
@@ -138,8 +149,9 @@ def cancel_run(office: Office, name: str, *, not_submitted: bool = False) -> lis
             "with 'tapmesh payouts returned'. Nothing was changed"
         )
     withdrawn = released if not_submitted else []
+    review(reversal := Reversal(unreleased + withdrawn, currency))
     office.append([*_reversals(unreleased, ReversalReason.CANCELLED), *_reversals(withdrawn, ReversalReason.WITHDRAWN)])
-    return unreleased + withdrawn
+    return reversal
 
 
 def confirm_run(office: Office, name: str) -> Run:
@@ -158,11 +170,12 @@ def confirm_run(office: Office, name: str) -> Run:
     return run
 
 
-def record_returns(office: Office, payment_ids: Iterable[str]) -> list[SignedPayout]:
-    """Restore the balances of returned transfers, if all ids are valid. Return the payouts as they were before."""
+def record_returns(office: Office, payment_ids: Iterable[str], review: _Review = lambda _: None) -> Reversal:
+    """Restore the balances of returned transfers, if all ids are valid."""
     with office.holdings() as holdings:
         _require_signer(holdings)
         known = {payout.id: payout for payout in holdings.views.cards.payouts.all()}
+        currency = event_config(holdings.views).currency
     hint = "it is the end-to-end reference on your bank statement. Nothing was changed"
     payouts = list(dict.fromkeys(select_by_id(known, text, "payment", hint) for text in payment_ids))
     for payout in payouts:
@@ -171,8 +184,9 @@ def record_returns(office: Office, payment_ids: Iterable[str]) -> list[SignedPay
                 f"payment {payout.id.hex()} was cancelled or has not been exported, so the bank cannot have returned "
                 "it. Nothing was changed"
             )
+    review(reversal := Reversal(payouts, currency))
     office.append(_reversals((payout for payout in payouts if not payout.is_reversed), ReversalReason.RETURNED))
-    return payouts
+    return reversal
 
 
 def _select(holdings: Holdings, name: str | None) -> Run:
@@ -212,7 +226,8 @@ def _caught_up(office: Office) -> Iterator[Holdings]:
             load = " or load a new ledger backup into it with 'tapmesh device load'" if unfetched else ""
             raise PayoutRefused(
                 f"{cause or 'the ledger has not received all entries of this office'}, so a double payment cannot be "
-                f"ruled out. No file was written. Connect the office to a running gateway{load}, and repeat the command"
+                f"ruled out. No file was written. Connect the office to a running gateway{load}, and ",
+                option("repeat the command", "try again"),
             )
         office.sync()
 

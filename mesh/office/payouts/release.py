@@ -19,6 +19,7 @@ from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config
 from mesh.office.payouts.runs import PayoutRefused, Run, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
+from mesh.remedies import FetchClaims, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.payable import release_holds, released_rivals
@@ -160,13 +161,15 @@ class Exporter:
         terms = Terms.decode(run.releases[0].body.terms)
         if self._options.execution_date not in {None, terms.execution_date}:
             raise PayoutRefused(
-                f"run {run.name} was released for {terms.execution_date}, and its files cannot change. Leave out "
-                f"--date. {_NO_FILE}"
+                f"run {run.name} was released for {terms.execution_date}, and its files cannot change. Leave out ",
+                option("--date", "the execution date"),
+                f". {_NO_FILE}",
             )
         if self._commit_to_debtor(run, payouts) != terms.debtor:
             raise PayoutRefused(
-                f"run {run.name} was released with another --name, --iban or --bic, and its files cannot change. "
-                f"Give the same values again. {_NO_FILE}"
+                f"run {run.name} was released with another ",
+                option("--name, --iban or --bic", "account holder, IBAN or BIC"),
+                f", and its files cannot change. Give the same values again. {_NO_FILE}",
             )
         return terms
 
@@ -174,7 +177,8 @@ class Exporter:
         if all(payout.body.method is not PayoutMethod.TRANSFER for payout in payouts):
             return b""
         if self._options.debtor is None:
-            raise PayoutRefused(f"SEPA transfers need the account to pay from: give --name and --iban. {_NO_FILE}")
+            account = option("--name and --iban", "its holder and IBAN")
+            raise PayoutRefused("SEPA transfers need the account to pay from: give ", account, f". {_NO_FILE}")
         return self._commitments.debtor(run.id, self._options.debtor)
 
     def _render(
@@ -201,8 +205,9 @@ class Exporter:
             otherwise = "use the first export" if first.was_released else "cancel the run and sign a new one"
             raise PayoutRefused(
                 f"this office lacks the bank details for {len(missing):,} of the run's transfers, such as that for "
-                f"wristband {wristband_number(first.body.card)}. Run 'tapmesh payouts fetch', and import the same "
-                f"spreadsheets again. If the claims were erased, {otherwise}. {_NO_FILE}"
+                f"wristband {wristband_number(first.body.card)}. ",
+                FetchClaims().phrase("Run '{}'", "Fetch the claims"),
+                f", and import the same spreadsheets again. If the claims were erased, {otherwise}. {_NO_FILE}",
             )
         return transfers
 
@@ -217,17 +222,17 @@ def _released_payouts(run: Run) -> tuple[PayoutRelease, list[SignedPayout]]:
     if len({(one.body.digest, one.body.count) for one in run.releases}) > 1:
         raise PayoutRefused(
             f"two offices have released run {run.name} with different contents. If one of them wrote the files, use "
-            f"those. Otherwise run '{_cancel_command(run.id)}'. {_NO_FILE}"
+            f"those. Otherwise run '{withdrawal_command(run.id)}'. {_NO_FILE}"
         )
     if not len(payouts) == len(listed) == release.count:
         raise PayoutRefused(
             f"only part of the release of run {run.name} has arrived. Sync the office that released it. If that is "
-            f"lost, and your bank has no such file, run '{_cancel_command(run.id)}'. {_NO_FILE}"
+            f"lost, and your bank has no such file, run '{withdrawal_command(run.id)}'. {_NO_FILE}"
         )
     if run.needs_confirmation:
         raise PayoutRefused(
             f"run {run.name} was released by a revoked manager. If it is genuine, run 'tapmesh payouts confirm "
-            f"{run.name}'. If your bank has no such file, run '{_cancel_command(run.id)}'. {_NO_FILE}"
+            f"{run.name}'. If your bank has no such file, run '{withdrawal_command(run.id)}'. {_NO_FILE}"
         )
     return release, payouts
 
@@ -238,9 +243,9 @@ def _require_no_rivals(views: DeviceViews, run: Run, payouts: Sequence[SignedPay
             raise PayoutRefused(
                 f"runs {run.name} and {short_id(rival.body.run)} both pay wristband "
                 f"{wristband_number(payout.body.card)}. Keep the run whose files have been written, if any, and cancel "
-                f"the other, for example with '{_cancel_command(run.id)}'. {_NO_FILE}"
+                f"the other, for example with '{withdrawal_command(run.id)}'. {_NO_FILE}"
             )
 
 
-def _cancel_command(run_id: bytes) -> str:
+def withdrawal_command(run_id: bytes) -> str:
     return f"tapmesh payouts cancel {short_id(run_id)} --not-submitted"

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from mesh.core.entry import Position
-from mesh.errors import LocalError
+from mesh.remedies import Refusal, SignRun, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout, SignedRelease
 
@@ -17,7 +17,7 @@ SHORT_ID_DIGITS: Final = 8
 _Item = TypeVar("_Item")
 
 
-class PayoutRefused(LocalError):
+class PayoutRefused(Refusal):
     """A step of a payout run is impossible or unsafe. The message says why, and what to do."""
 
 
@@ -66,10 +66,11 @@ def select_run(views: DeviceViews, name: str | None) -> Run:
     """Find a run by its id or the start of it. Without a name, take the only pending run, or else the only run."""
     runs = find_runs(views)
     if name is not None:
-        return select_by_id({run.id: run for run in runs}, name, "payout run", "'tapmesh payouts list' shows the runs")
+        hint = option("'tapmesh payouts list' shows the runs", "see the table of runs")
+        return select_by_id({run.id: run for run in runs}, name, "payout run", hint)
     match [run for run in runs if run.in_state(PayoutState.PENDING)] or runs:
         case []:
-            raise PayoutRefused("no payout run is known here. Sign one with 'tapmesh payouts run --sign'")
+            raise PayoutRefused("no payout run is known here. Sign one", SignRun().phrase(" with '{}'", " first"))
         case [run]:
             return run
         case several:
@@ -80,12 +81,12 @@ def select_by_id(items: Mapping[bytes, _Item], text: str, noun: str, hint: str) 
     """Return the only item whose id starts with `text`, ignoring case and separators, or raise `PayoutRefused`."""
     digits = re.sub(r"[-\s']", "", text).lower()
     if not re.fullmatch(f"[0-9a-f]{{{SHORT_ID_DIGITS},}}", digits):
-        raise PayoutRefused(f"{text!r} is not the id of a {noun}, or its first {SHORT_ID_DIGITS} digits; {hint}")
+        raise PayoutRefused(f"{text!r} is not the id of a {noun}, or its first {SHORT_ID_DIGITS} digits; ", hint)
     if len(digits) % 2 == 0 and (exact := bytes.fromhex(digits)) in items:
         return items[exact]
     match sorted(identifier for identifier in items if identifier.hex().startswith(digits)):
         case []:
-            raise PayoutRefused(f"no {noun} has the id {text}; {hint}")
+            raise PayoutRefused(f"no {noun} has the id {text}; ", hint)
         case [identifier]:
             return items[identifier]
         case several:

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import date
+from pathlib import Path
 from typing import Any, Final
 
-from mesh.entries.trader import Assignment, Payment
+import trio
+
+from mesh.entries.trader import Assignment
 from mesh.office.traders import drafts, text
-from mesh.office.traders.book import Trader
-from mesh.office.traders.office import TraderOffice
+from mesh.office.traders.book import Trader, payment_id
+from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
+from mesh.remedies import AssignBars, advise, option
+from mesh.views.night.scope import NightChoice
 from mesh.views.reports.labels import register_labels
 
 _PAYMENT_MINOR_MAX: Final = 10**12
@@ -60,30 +65,58 @@ def _has_predecessor(office: TraderOffice, trader: Trader, assignment: Assignmen
     return bool(earlier) and any(holder and holder != trader.name for holder in holders)
 
 
-async def unassign(office: TraderOffice, bars: Sequence[str], nights: range | None) -> str:
+async def unassign(office: TraderOffice, bars: Sequence[str], nights: range | None) -> list[str]:
     """Make bars the organiser's own, and describe the result."""
     registers = drafts.find_registers(office.registers, bars)
     await office.sign(filter(None, [drafts.draft_assignment(office.book, None, registers, nights)]))
     labels = ", ".join(register_labels(registers).values())
-    return f"The organiser's own, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}."
+    return [f"The organiser's own, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}."]
 
 
 async def pay(
-    office: TraderOffice, name: str, amount: str, day: date | None, today: date, *, received: bool, again: bool
-) -> tuple[Payment, bool]:
-    """Record a payment, and return it with True. Without `again`, an equal earlier one is returned with False."""
-    trader = office.book.find(name)
-    amount_minor = office.config.currency.parse(amount, maximum_minor=_PAYMENT_MINOR_MAX) * (-1 if received else 1)
+    office: TraderOffice, name: str, amount: str, day: date | None, *, received: bool, again: bool
+) -> list[str]:
+    """Record a payment, and describe the result. Without `again`, one that equals an earlier one is not recorded."""
+    drafts.check_payment_day(day, today())
+    trader, currency = office.book.find(name), office.config.currency
+    amount_minor = currency.parse(amount, maximum_minor=_PAYMENT_MINOR_MAX) * (-1 if received else 1)
     if not again and (equal := drafts.find_equal_payment(office.book, trader, amount_minor, day)):
-        return equal, False
-    payment = drafts.draft_payment(office.book, trader, amount_minor, day or today)
+        further = option("For a further payment, add --again.", "Nothing was changed.")
+        return [advise(f"Already recorded: {text.payment_text(equal, currency)}. ", further)]
+    payment = drafts.draft_payment(office.book, trader, amount_minor, day or today())
     await office.sign([payment])
-    return payment, True
+    undo = option(f"run: tapmesh traders cancel-payment {payment_id(payment)}", "cancel the payment below.")
+    warnings = text.payment_warnings(office.book, payment, currency)
+    return [f"Recorded {text.payment_text(payment, currency)}.", *warnings, advise("To undo this, ", undo)]
 
 
-async def cancel_payment(office: TraderOffice, identifier: str) -> str:
-    """Cancel a payment, and describe the result."""
+async def cancel_payment(
+    office: TraderOffice, identifier: str, review: Callable[[str], None] = lambda _: None
+) -> list[str]:
+    """Cancel a payment, and describe the result. `review` gets the payment's description."""
     cancellation, is_new = drafts.draft_cancellation(office.book, identifier)
+    review(described := text.payment_text(cancellation, office.config.currency))
     await office.sign([cancellation] if is_new else [])
-    verb = "Cancelled" if is_new else "Already cancelled:"
-    return f"{verb} {text.payment_text(cancellation, office.config.currency)}."
+    return [f"{'Cancelled' if is_new else 'Already cancelled:'} {described}."]
+
+
+async def issue_statements(
+    office: TraderOffice,
+    names: Sequence[str],
+    night: NightChoice | None,
+    directory: Path,
+    presentation: Presentation,
+    on_progress: Callable[[int, int], None] = lambda done, total: None,
+) -> list[Issue]:
+    """Issue statements to these traders, or to all, and write their files. Progress starts again for the writing."""
+    selected = [office.book.find(name) for name in names]
+    try:
+        await trio.Path(directory).mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise drafts.Refused(f"{directory} cannot be created: {error.strerror}. Nothing was changed") from error
+    if not (issues := await office.issue(selected, night, on_progress)):
+        raise drafts.Refused("no trader has a bar in this period. Assign bars", AssignBars().phrase(" with '{}'", ""))
+    for done, issue in enumerate(issues):
+        on_progress(done, len(issues))
+        office.write(issue, directory, presentation)
+    return issues

@@ -26,6 +26,7 @@ from mesh.entries.trader import (
 )
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.remedies import AssignBars, advise
 from mesh.views.night.holdings import Holdings
 
 Record: TypeAlias = Assignment | Payment | IssuedStatement
@@ -79,9 +80,8 @@ class TraderBook:
         """Like :meth:`get`, but raise :class:`UnknownTrader`."""
         if (trader := self.get(name)) is None:
             known = ", ".join(repr(one.name) for one in self.traders()) or "none"
-            raise UnknownTrader(
-                f"no trader is named {name!r} (known traders: {known}). Add one with 'tapmesh traders assign'"
-            )
+            add = AssignBars().phrase("Add one with '{}'", "Select bars to add one")
+            raise UnknownTrader(advise(f"no trader is named {name!r} (known traders: {known}). ", add))
         return trader
 
     def holder(self, serial: int, night: int) -> str | None:

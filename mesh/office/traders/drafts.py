@@ -11,14 +11,14 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
 from mesh.entries.sale import RATE_MAX
 from mesh.entries.trader import ORGANISER, Assignment, Commission, Payment
-from mesh.errors import LocalError
 from mesh.limits import NAME_BYTES_MAX, NIGHTS_MAX, TRADER_BARS_MAX
 from mesh.office.traders.book import Trader, TraderBook, payment_id
+from mesh.remedies import Refusal, ShowDevices, option
 
 ALL_NIGHTS = range(1, NIGHTS_MAX + 1)
 
 
-class Refused(LocalError):
+class Refused(Refusal):
     """The request is invalid or ambiguous. Nothing was signed."""
 
 
@@ -45,12 +45,15 @@ def find_registers(known: Sequence[DeviceCertificate], queries: Sequence[str]) -
         ]
         if not matches:
             raise Refused(
-                f"no reader or till is named {query!r}; nothing was changed. 'tapmesh venue show' lists the devices. "
-                "One with a join code must join first"
+                f"no reader or till is named {query!r}; nothing was changed. ",
+                ShowDevices().phrase("'{}' lists the devices", "See the list of devices"),
+                ". One with a join code must join first",
             )
         found |= {one.serial: one for one in matches}
     if len(found) > TRADER_BARS_MAX:
-        raise Refused(f"one command can assign at most {TRADER_BARS_MAX:,} devices; nothing was changed")
+        raise Refused(
+            option("one command", "one form"), f" can assign at most {TRADER_BARS_MAX:,} devices; nothing was changed"
+        )
     return list(found.values())
 
 
@@ -73,8 +76,10 @@ def draft_assignment(
     for register, holder in holders:
         if nights is None and holder and holder != name:
             raise Refused(
-                f"{register.name} belongs to {holder}; nothing was changed. If it changes hands, add --from-night with "
-                "the first night after the change. To correct a mistake for all nights, add --from-night 1"
+                f"{register.name} belongs to {holder}; nothing was changed. If it changes hands, ",
+                option("add --from-night", "fill in 'From night'"),
+                " with the first night after the change. To correct a mistake for all nights, ",
+                option("add --from-night 1", "enter 1 there"),
             )
     if all(holder == name for _, holder in holders) and (trader is None or trader == book.get(name)):
         return None
@@ -103,4 +108,5 @@ def draft_cancellation(book: TraderBook, wanted_id: str) -> tuple[Payment, bool]
         for payment in book.payments(trader, with_cancelled=True):
             if payment_id(payment) == wanted_id.strip().lower():
                 return replace(payment, is_cancelled=True), not payment.is_cancelled
-    raise Refused(f"no payment has the id {wanted_id!r}; nothing was changed. 'tapmesh traders list' shows the ids")
+    hint = option(". 'tapmesh traders list' shows the ids")
+    raise Refused(f"no payment has the id {wanted_id!r}; nothing was changed", hint)

@@ -5,13 +5,12 @@ from __future__ import annotations
 import filecmp
 import re
 import shlex
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import date
+from datetime import date, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Final, TypeVar
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -28,6 +27,7 @@ from mesh.office.traders.documents import render_csv, render_html
 from mesh.office.traders.drafts import Refused
 from mesh.office.traders.evidence import Documents, write_evidence
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
+from mesh.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
 from mesh.shell.devices.device import Device, require_edit_quota
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
@@ -37,6 +37,8 @@ from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import NightChoice, select_night
 
 _KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT, IssuedStatement: Kind.TRADER_STATEMENT}
+_WRITE_AGAIN: Final = "Repeat the command with another directory to get the same statements"
+_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +58,10 @@ class Issue:
         """The name of the statement's files, without a suffix."""
         words = re.findall(r"\w+", self.statement.contents.trader.lower())
         return "-".join(["statement", str(self.statement.number), *words])
+
+
+def today() -> date:
+    return datetime.now().astimezone().date()
 
 
 def local_day(time_ms: int) -> str:
@@ -85,24 +91,20 @@ class TraderOffice:
             self.has_signed = True
 
     async def issue(
-        self,
-        traders: Sequence[Trader],
-        night: NightChoice | None,
-        today: date,
-        on_progress: Callable[[int, int], None] | None = None,
+        self, traders: Sequence[Trader], night: NightChoice | None, on_progress: Callable[[int, int], None]
     ) -> list[Issue]:
         """Record a statement for each of these traders, or by default for all, whose contents have changed."""
         reader = BarNightReader(self.sales, local_day, on_progress)
         number = WHOLE_EVENT if night is None else select_night(reader.nights, night).number
         accounts = Accounts(reader, self.book, {trader.name for trader in traders or self.book.traders()})
         _require_assigned(accounts)
-        numbers, issues, records = self.book.unused_numbers(), [], []
+        day, numbers, issues, records = today(), self.book.unused_numbers(), [], []
         for account in accounts.traders:
             contents = accounts.contents(account, self.config, number)
             issued = self.book.statements(account.trader, number)
             if traders or contents.bars or contents.payments or issued:
                 if is_new := not issued or issued[-1].digest != contents.digest:
-                    records.append(self._record(contents, next(numbers), today, issued[-1] if issued else None))
+                    records.append(self._record(contents, next(numbers), day, issued[-1] if issued else None))
                     issued.append(records[-1])
                 issues.append(Issue(self._statement(issued, contents), is_new))
         await self.sign(records)
@@ -114,7 +116,8 @@ class TraderOffice:
         if previous and known < previous.known_entries and not all(bar.is_complete for bar in contents.bars):
             raise Refused(
                 f"statement {previous.number} was issued from more sales than {self.sales.certificate.name} has, so no "
-                "statement was issued. Sync first, or add --from with the ledger's directory"
+                "statement was issued. Sync first",
+                Publish().phrase(", or add --from with the ledger's directory", ""),
             )
         header = number, contents.trader, contents.night, day, previous.number if previous else 0
         return IssuedStatement(*header, contents.digest, contents.amounts, known)
@@ -141,20 +144,18 @@ class TraderOffice:
                 write_evidence(evidence, self.manager.identity, self.sales, statement, documents)
                 _move_files((html, csv, evidence), directory)
         except OSError as error:
-            raise StorageError(
-                f"statement {statement.number} cannot be written to {directory}: {error.strerror}. Repeat the command "
-                "with another directory to get the same statements"
-            ) from error
+            problem = f"statement {statement.number} cannot be written to {directory}: {error.strerror}. "
+            retry = option(_WRITE_AGAIN, "Correct that, then issue the statements again")
+            raise StorageError(advise(problem, retry)) from error
 
 
 def _move_files(files: Sequence[Path], directory: Path) -> None:
     targets = {file: directory / file.name for file in files}
     for file, target in targets.items():
         if target.exists() and not filecmp.cmp(file, target, shallow=False):
-            raise AlreadyExists(
-                f"{target} already exists with other contents, and was kept. It was edited, or written with other "
-                "options. Repeat the command with another directory to get the same statements"
-            )
+            problem = f"{target} already exists with other contents, and was kept"
+            retry = option(_WRITE_AGAIN, "Move it away, then issue the statements again")
+            raise AlreadyExists(advise(problem, ". It was edited, or written with other options. ", retry))
     for file, target in targets.items():
         if not target.exists():
             rename_into_place(file, target)
@@ -165,15 +166,17 @@ def _require_assigned(accounts: Accounts) -> None:
         arguments = (register.fingerprint.replace(" ", ""), "--from-night", str(night))
         raise Refused(
             f"a device named {register.name!r} has takings in night {night} and belongs to no trader, although another "
-            f"of that name belongs to {trader}. No statement was issued. If it is a replacement, run: tapmesh traders "
-            f"assign {shlex.join((trader, *arguments))}. If it is the organiser's, run: tapmesh traders unassign "
-            f"{shlex.join(arguments)}"
+            f"of that name belongs to {trader}. No statement was issued. If it is a replacement, ",
+            AssignBars(trader, *arguments).phrase("run: {}", f"assign it ({register.fingerprint}) from night {night}"),
+            ". If it is the organiser's, ",
+            option(f"run: tapmesh traders unassign {shlex.join(arguments)}", "take it back from that night"),
         )
 
 
-@asynccontextmanager
-async def open_trader_office(venue: Path, source: Holdings | None = None) -> AsyncIterator[TraderOffice]:
-    """Open the office, or raise `LocalError` if it may not sign.
+async def at_office(
+    venue: Path, work: Callable[[TraderOffice], Awaitable[_Result]], source: Holdings | None = None
+) -> tuple[_Result, bool]:
+    """Return the result of `work`, and whether it signed anything. Raises `LocalError` if the office may not sign.
 
     `source` has the sales if the office does not, and the records that a restored office has lost.
     """
@@ -183,8 +186,11 @@ async def open_trader_office(venue: Path, source: Holdings | None = None) -> Asy
     if authority.is_restored and source is None:
         raise Refused(
             f"{venue} was restored from a backup or moved, so it may lack payments and statements; nothing was "
-            "changed. Repeat this on the devices' network, or add --from with the ledger's directory. If it was only "
-            "moved, run 'tapmesh venue moved'"
+            "changed. ",
+            Publish().phrase("Repeat this on the devices' network", "Sync with a device first"),
+            option(", or add --from with the ledger's directory"),
+            ". If it was only moved, ",
+            ConfirmMove(),
         )
     async with open_manager(venue) as manager:
         config = OfficeState.of(venue, manager).config
@@ -193,9 +199,10 @@ async def open_trader_office(venue: Path, source: Holdings | None = None) -> Asy
             if (rules := max(one.views.money_rules() for one in sources)) < RULES_TRADERS:
                 raise Refused(
                     f"this event uses version {rules} of the accounting rules, and traders need version "
-                    f"{RULES_TRADERS}. Update every reader, gateway and settlement service, then run 'tapmesh venue "
-                    "edit --newest-rules'"
+                    f"{RULES_TRADERS}. Update every reader, gateway and settlement service, then ",
+                    UseNewestRules(),
                 )
             if any(manager.certificate.serial in one.views.trust.revocations for one in sources):
                 raise Refused(f"{manager.certificate.name} is revoked, so its records would have no effect")
-            yield TraderOffice(manager, config, TraderBook.read(*sources), sources[-1])
+            office = TraderOffice(manager, config, TraderBook.read(*sources), sources[-1])
+            return await work(office), office.has_signed

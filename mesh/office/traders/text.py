@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.entries.trader import Amounts, Assignment, Commission, Payment
+from mesh.errors import LocalError
 from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.office.traders.accounts import Accounts, TraderAccount
 from mesh.office.traders.bar_nights import BarNightReader
@@ -17,10 +18,10 @@ from mesh.office.traders.documents import bar_notes, format_rate, period_title, 
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
-from mesh.office.traders.office import Issue
+from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
 from mesh.shell.system.output import Json
-from mesh.views.config.document import VenueConfig
+from mesh.views.night.holdings import Holdings
 from mesh.views.register.sales import format_plain_amount
 
 
@@ -68,7 +69,10 @@ def amount_fields(amounts: Amounts) -> dict[str, Json]:
 class Overview:
     """What is due to each trader for the whole event, and how that follows from what the ledger owes the bars."""
 
-    def __init__(self, reader: BarNightReader, book: TraderBook, config: VenueConfig) -> None:
+    def __init__(self, sales: Holdings, book: TraderBook, progress: Callable[[int, int], None] | None = None) -> None:
+        if (config := sales.views.venue.document()) is None:
+            raise LocalError("the currency is unknown because no venue configuration has arrived: sync first")
+        reader = BarNightReader(sales, local_day, progress)
         self._reader, self._book, self._config = reader, book, config
         self._money = partial(format_plain_amount, currency=config.currency)
         self._accounts = accounts = Accounts(reader, book)

@@ -3,6 +3,7 @@
 import json
 import re
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -191,31 +192,100 @@ def test_trader_gets_a_statement_that_verifies(event, tmp_path):
         assert "Bars: none" in page.text
 
 
+def buttons(page):
+    """Return the addresses of the remedies' buttons, on a page that must name no command or option."""
+    assert not re.search(r"'tapmesh |: tapmesh | --[a-z]", page.text)
+    return re.findall(r'remedy-button" href="([^"]+)"', page.html)
+
+
 @pytest.mark.full
-def test_claims_are_imported_paid_and_returned(tmp_path, monkeypatch):
+def test_refusals_about_traders_name_controls_and_have_buttons(event):
+    Stall(event, "Bar A").order(CASH, FRIES)
+    with office_of(event) as browser:
+        page = browser.submit(browser.get("/traders"), "/traders/assign", trader="Ann", bar="Bar X")
+        assert buttons(page) == ["/devices"]
+        page = browser.submit(page, "/traders/assign", trader="Ann", bar=None)
+        assert "Select bars to add one" in page.text and buttons(page) == ["/traders#assign"]
+        page = browser.submit(page, "/traders/assign", bar=event.bars[0].device.certificate.fingerprint)
+        page = browser.submit(page, "/traders/assign", trader="Bob", bar="Bar A")
+        assert "fill in 'From night'" in page.text and not buttons(page)
+        page = browser.submit(page, "/traders/statements")
+        assert "If it is a replacement, assign it" in page.text and buttons(page) == ["/traders#assign"]
+        assert "is in the future" in browser.submit(page, "/traders/pay", amount="1", day="2999-01-01").text
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch):
     """The ledger is real, but is asked without a network, and is not an enrolled device."""
     with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
         desk = Desk(event)
-        desk.receive_logs()
         monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
+        monkeypatch.setattr("mesh.office.payouts.directory.collect_closed_devices", lambda: None)  # Slow in pytest.
         office = DirectoryOffice(desk.venue, lambda: None, desk.ledger_heads)
-        monkeypatch.setattr(payouts, "connect_office", lambda *_: office)
-        rows = f"wristband,name,iban\n{desk.number},<i>Ann,{IBAN}\n{desk.number},Bob,{OTHER_IBAN}\n".encode()
-        with running_office(desk.venue) as browser:
-            page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/import", list=rows))
-            assert "Competing claims: 2" in page.text
-            assert "37.00 There are competing claims" in browser.submit(page, "/payouts/run").text
-            claims = browser.submit(browser.get("/payouts"), "/payouts/claims")
-            assert "<i>Ann ...3000 Competing" in claims.text
-            page = browser.confirm(browser.submit(claims, "/payouts/decide", choose=desk.claims()["3000"]["claim"]))
-            page = browser.confirm(browser.submit(page, "/payouts/run"))
-            page = browser.confirm(browser.submit(page, "/payouts/cancel"))
-            preview = browser.submit(page, "/payouts/run")
-            assert "SEPA transfers 1 37.00" in preview.text
-            account = {"ledger": "https://127.0.0.1:1", "holder": "Fest", "iban": IBAN}
-            page = browser.submit(browser.confirm(preview), "/payouts/export", **account)
-            assert "Owed to guests EUR 0.00 Bank payouts EUR 37.00" in page.text
-            assert b"<CtrlSum>37.00</CtrlSum>" in download(browser, page, ".xml")
-            payment = desk.claims()["3000"]["payment_ids"][0]
-            page = browser.confirm(browser.submit(page, "/payouts/returned", payment=payment))
-            assert "Owed to guests EUR 37.00" in page.text and desk.claims()["3000"]["status"] == "returned"
+        monkeypatch.setattr(payouts, "connect_office", lambda *_, mdns: office)
+        yield desk
+
+
+@pytest.mark.full
+def test_obstacles_to_a_run_have_buttons(desk):
+    store_logs(desk.venue / "manager", *desk.event.logs)
+    desk.import_rows(f"Ann,{IBAN}")
+    with running_office(desk.venue) as browser:
+        page = browser.submit(browser.get("/payouts"), "/payouts/run")
+    assert "End the event" in page.text and "Open the night" in page.text and buttons(page) == ["/closing"] * 2
+    assert desk.json("list")["runs"] == []
+
+
+@pytest.mark.full
+def test_refused_and_left_out_payouts_name_controls_and_have_buttons(desk):
+    desk.receive_logs()
+    desk.import_rows(f"Ann,{IBAN}")
+    with running_office(desk.venue) as browser:
+        page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/run"))
+        page = browser.submit(page, "/payouts/export")
+        assert "give its holder and IBAN" in page.text and not buttons(page)
+        page = browser.submit(page, "/payouts/returned", payment=desk.claims()["3000"]["payment_ids"][0])
+        assert "the bank cannot have returned it" in page.text
+        assert "Cancel run" in browser.submit(page, "/payouts/cancel").text
+        assert desk.claims()["3000"]["status"] == "signed"
+        desk.import_rows(f"Bob,{OTHER_IBAN}")
+        page = browser.submit(page, "/payouts/export", holder="Fest", iban=IBAN)
+        assert "Left out and cancelled" in page.text and buttons(page) == ["/payouts#claims"]
+        assert buttons(browser.submit(page, "/payouts/export")) == ["/payouts#sign"]
+
+
+@pytest.mark.full
+def test_run_of_a_revoked_manager_is_cancelled_from_the_page(desk):
+    desk.event.pay(SimpleNamespace(id=bytes(16), wristband=desk.event.band.card, payee=IBAN), 37_00)
+    desk.receive_logs()
+    tapmesh("venue", "revoke", "Manager", "--cut=none", "--venue", desk.venue)
+    with running_office(desk.venue) as browser:
+        page = browser.submit(browser.get("/payouts"), "/payouts/export")
+        assert buttons(page) == ["/payouts#runs"]
+        preview = browser.submit(page, "/payouts/cancel")
+        assert "1, EUR 37.00. This run is in doubt" in preview.text
+        assert "Cancelled 1 37.00" in browser.confirm(preview).text
+
+
+@pytest.mark.full
+def test_claims_are_imported_paid_and_returned(desk):
+    desk.receive_logs()
+    rows = f"wristband,name,iban\n{desk.number},<i>Ann,{IBAN}\n{desk.number},Bob,{OTHER_IBAN}\n".encode()
+    with running_office(desk.venue) as browser:
+        page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/import", list=rows))
+        assert "Competing claims: 2" in page.text
+        assert "37.00 There are competing claims" in browser.submit(page, "/payouts/run").text
+        claims = browser.submit(browser.get("/payouts"), "/payouts/claims")
+        assert "<i>Ann ...3000 Competing" in claims.text
+        page = browser.confirm(browser.submit(claims, "/payouts/decide", choose=desk.claims()["3000"]["claim"]))
+        page = browser.confirm(browser.submit(page, "/payouts/run"))
+        page = browser.confirm(browser.submit(page, "/payouts/cancel"))
+        preview = browser.submit(page, "/payouts/run")
+        assert "SEPA transfers 1 37.00" in preview.text
+        account = {"ledger": "https://127.0.0.1:1", "holder": "Fest", "iban": IBAN}
+        page = browser.submit(browser.confirm(preview), "/payouts/export", **account)
+        assert "Owed to guests EUR 0.00 Bank payouts EUR 37.00" in page.text
+        assert b"<CtrlSum>37.00</CtrlSum>" in download(browser, page, ".xml")
+        payment = desk.claims()["3000"]["payment_ids"][0]
+        page = browser.confirm(browser.submit(page, "/payouts/returned", payment=payment))
+        assert "Owed to guests EUR 37.00" in page.text and desk.claims()["3000"]["status"] == "returned"

@@ -32,7 +32,9 @@ def desk(tmp_path, new_office, monkeypatch):
         reached = SimpleNamespace(reached=["Gate"], summary="Published.", warnings=[])
         for name in ("fetch_entries", "sync_with_devices"):
             monkeypatch.setattr(cli, name, lambda *arguments, **options: reached)
-        monkeypatch.setattr(cli, "connect_office", lambda *_: DirectoryOffice(venue, lambda: None, desk.ledger_heads))
+        monkeypatch.setattr(
+            cli, "connect_office", lambda *_, mdns: DirectoryOffice(venue, lambda: None, desk.ledger_heads)
+        )
         monkeypatch.setattr("mesh.office.payouts.directory.collect_closed_devices", lambda: None)  # Slow in pytest.
         yield desk
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import trio
 
-from gateway.office.commands.publish import sync_with_devices
 from gateway.upstreams.discovery import discover_ledgers
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
 from mesh.core.kinds import Role
@@ -18,6 +17,7 @@ from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.payouts.procedure import Heads
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.state import load_office
+from mesh.remedies import option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.garbage_collector import collect_closed_devices
@@ -25,17 +25,20 @@ from mesh.shell.system.garbage_collector import collect_closed_devices
 _SEARCH_S: Final = 15.0
 
 
-def connect_office(venue: Path, network: Mapping[str, Any], ledger: SettlementAddress | None = None) -> DirectoryOffice:
-    """`network` has the arguments of `sync_with_devices`. Without `ledger`, an export finds it as a gateway does."""
-    options = dict(network)
+def connect_office(
+    venue: Path, sync_with: Callable[[str | None], object], ledger: str | None, interface: str | None, *, mdns: bool
+) -> DirectoryOffice:
+    """`sync_with` syncs, given the ledger's address. Without `ledger`, an export finds it as a gateway does."""
+    given = parse_upstream(ledger) if ledger else None
 
     def sync() -> None:
         collect_closed_devices()
-        sync_with_devices(venue, **options, quiet=True)
+        sync_with(ledger)
 
     def ledger_heads() -> Heads:
-        address = ledger or trio.run(partial(find_ledger, venue, network["interface"], mdns=network["mdns"]))
-        options["ledger"] = str(address)  # The next sync then needs no gateway.
+        nonlocal ledger
+        address = given or trio.run(partial(find_ledger, venue, interface, mdns=mdns))
+        ledger = str(address)  # The next sync then needs no gateway.
         return trio.run(_fetch_manager_heads, venue, address)
 
     return DirectoryOffice(venue, sync, ledger_heads)
@@ -62,9 +65,8 @@ async def find_ledger(venue: Path, interface: str | None, *, mdns: bool) -> Sett
             await discover_ledgers(identity, interface, on_verified, is_revoked=lambda serial: serial not in services)
     if not found:
         cause = "the event has several ledgers" if len(services) > 1 else "no ledger was found on this network"
-        raise PayoutRefused(
-            f"{cause}. No file was written. Give the address of the running settlement service with --ledger"
-        )
+        where = option("with --ledger", "in this form")
+        raise PayoutRefused(cause, ". No file was written. Give the address of the running settlement service ", where)
     return found[0]
 
 
@@ -76,7 +78,9 @@ async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> Heads
     except PeerError as error:
         raise PayoutRefused(
             f"the ledger at {address} could not be asked whether another office has paid ({error}). No file was "
-            "written. Check --ledger, and that the settlement service is running and up to date"
+            "written. Check ",
+            option("--ledger", "the ledger's address"),
+            ", and that the settlement service is running and up to date",
         ) from error
     finally:
         await client.close()
