@@ -16,6 +16,7 @@ import dataclasses
 import hashlib
 from collections.abc import Collection
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.currency import Currency
@@ -118,15 +119,13 @@ class StrandedChange:
     missing: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class _EntryRef:
+class _EntryRef(NamedTuple):
     entry_id: bytes
     log_id: bytes
     seq: int
 
 
-@dataclass(frozen=True, slots=True)
-class _State:
+class _State(NamedTuple):
     closure: CausalClosure
     document: VenueConfig | None
     problem: str | None

@@ -1,7 +1,5 @@
 """The building blocks of :mod:`mesh.views.config.settings`: value types, and the declaration of a setting."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from enum import Enum
 from operator import attrgetter
