@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 from urllib.parse import quote_plus
 
-from gateway.office.wording import reword
 from mesh import messages, remedies
 from mesh.web.markup import Markup, render, tag
 
@@ -53,7 +52,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
 
 def with_buttons(message: str) -> Markup:
     buttons = dict.fromkeys(map(_render_button, remedies.remedies_in(message)))
-    return Markup(render([reword(messages.render(message, {})), *((" ", button) for button in buttons)]))
+    return Markup(render([messages.render(message, {}), *((" ", button) for button in buttons)]))
 
 
 def _render_button(remedy: remedies.Remedy) -> Markup:

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import click
 
+from mesh.commands.output import is_declined
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.office.list_import import PricePreview
@@ -60,12 +59,8 @@ class ImportDialogue:
 
     def confirm(self, action: str) -> None:
         """Ask whether to `action` despite the warnings, or raise :class:`NotConfirmed`. Scripts are never asked."""
-        if self.dry_run or self.yes or not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
-            return
-        with suppress(click.Abort):  # Ctrl-C and Ctrl-D decline.
-            if click.confirm(f"{action} anyway?", err=self.use_stderr):
-                return
-        raise NotConfirmed("not confirmed, so nothing was published or changed. Correct the list and try again")
+        if not (self.dry_run or self.yes) and is_declined(f"{action} anyway?", use_stderr=self.use_stderr):
+            raise NotConfirmed("not confirmed, so nothing was published or changed. Correct the list and try again")
 
     def review_prices(self, preview: PricePreview, more_advice: Iterable[str] = ()) -> None:
         """Print the changes and warnings, and have the operator confirm a suspicious list."""

@@ -13,7 +13,7 @@ from __future__ import annotations
 import sys
 import textwrap
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final, NoReturn
 
 import click
@@ -65,6 +65,15 @@ def echo(text: str) -> None:
 def echo_lines(lines: Iterable[str]) -> None:
     for line in lines:
         echo(line)
+
+
+def is_declined(question: str, *, use_stderr: bool = False) -> bool:
+    """Ask for confirmation on a terminal, where Ctrl-C and Ctrl-D decline too. Scripts are never asked."""
+    if not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
+        return False
+    with suppress(click.Abort):
+        return not click.confirm(question, err=use_stderr)
+    return True
 
 
 def _print_and_exit(error: TapmeshError) -> NoReturn:

@@ -26,7 +26,7 @@ from mesh.core.join_code import SECRET_BYTES, JoinCode, issue_welcome, secret_di
 from mesh.errors import LocalError
 from mesh.limits import JOIN_SHEET_BYTES_MAX, JOIN_SHEETS_MAX
 from mesh.remedies import (
-    advise,
+    Refusal,
     option,
 )
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
@@ -38,7 +38,7 @@ WELCOME_FILE: Final = "welcome.pem"
 SHEETS_DIRECTORY: Final = "sheets"
 
 
-class NoCode(LocalError):
+class NoCode(Refusal):
     """There is no open code for that name."""
 
 
@@ -126,7 +126,7 @@ class JoinOffice:
                 self._write_sheet([join.JoinSheetLine(record.place, None, None)])
                 return
         hint = option("; 'tapmesh venue codes' lists them")
-        raise NoCode(advise(f"there is no unused code for {name!r}", hint, ". Nothing was changed"))
+        raise NoCode(f"there is no unused code for {name!r}", hint, ". Nothing was changed")
 
     def void_codes(self, name: str) -> None:
         """Void every code for a name. A used code would otherwise become valid again when the name is released."""

@@ -23,7 +23,7 @@ from mesh.errors import LocalError, PeerError, StorageError
 from mesh.office.join_codes import JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
 from mesh.remedies import (
-    advise,
+    Refusal,
     option,
 )
 from mesh.shell.identity.authority import Authority
@@ -251,4 +251,4 @@ async def _listen(listen: Endpoint, interface: str | None) -> list[trio.SocketLi
     except OSError as error:
         problem = f"cannot listen on {listen} ({error.strerror}); no device was enrolled. Another office may be running"
         other = option("choose another address with --listen", "restart this one with another --join-port")
-        raise LocalError(advise(problem, " on this machine: stop it, or ", other)) from error
+        raise Refusal(problem, " on this machine: stop it, or ", other) from error

@@ -18,7 +18,6 @@ import trio
 from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.entries.staff import StaffList
-from mesh.errors import LocalError
 from mesh.office.lists import (
     build_catalogue,
     plan_delivery,
@@ -32,7 +31,7 @@ from mesh.office.lists import (
 from mesh.office.state import OfficeState, load_office
 from mesh.remedies import (
     PublishPrices,
-    advise,
+    Refusal,
 )
 from mesh.spreadsheets.prices import PriceRow, TaxRules, read_prices
 from mesh.spreadsheets.staff import StaffRow, read_staff
@@ -114,7 +113,7 @@ def import_delivery(
     registers, catalogue = office.read_bar_names(), office.views.catalogue.current()
     if catalogue is None:
         first = PublishPrices().phrase(": see '{} --help'", "")
-        raise LocalError(advise("there is no price list yet, so nothing was recorded. Publish one first", first))
+        raise Refusal("there is no price list yet, so nothing was recorded. Publish one first", first)
     products = {product.name: product.number for product in catalogue.products}
     spellings = office.views.stock.bar_names([*office.enrolled_bars, *registers])
     quantities = read_stock(data, products, list(spellings.values()), note=note)

@@ -45,8 +45,8 @@ from mesh.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.office.venue import NotIssued
 from mesh.remedies import (
     Publish,
+    Refusal,
     ShowDevices,
-    advise,
     option,
 )
 from mesh.shell.devices.device import Device
@@ -73,7 +73,7 @@ class AmbiguousDeviceName(LocalError):
     """Several devices match the name; nothing was signed."""
 
 
-class CutoffExcludesPayouts(LocalError):
+class CutoffExcludesPayouts(Refusal):
     """The cutoff would invalidate bank payouts that the bank may have paid; nothing was signed."""
 
 
@@ -206,13 +206,11 @@ def require_payouts_covered(preview: RevocationPreview) -> None:
     """Raise :class:`CutoffExcludesPayouts` if the cutoff would put released bank payouts in doubt."""
     if preview.doubted_runs:
         raise CutoffExcludesPayouts(
-            advise(
-                f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), "
-                "which the bank may have paid; nothing was signed. Choose a later cutoff",
-                option(", such as --cut held"),
-                ". If a thief signed them, ",
-                option("add --exclude-payouts", "use 'tapmesh venue revoke --exclude-payouts'"),
-            )
+            f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), "
+            "which the bank may have paid; nothing was signed. Choose a later cutoff",
+            option(", such as --cut held"),
+            ". If a thief signed them, ",
+            option("add --exclude-payouts", "use 'tapmesh venue revoke --exclude-payouts'"),
         )
 
 
@@ -286,13 +284,11 @@ def resolve_device(authority: Authority, venue: Path, query: str, request: Cutof
     found = find_device(authority, query)
     if not found:
         raise NotIssued(
-            advise(
-                f"no device named {query!r} is enrolled in {venue}",
-                ShowDevices().phrase("; '{}' lists the known devices", ""),
-                ". If this office was restored from a backup, sync it with a running device",
-                Publish().phrase(": '{}'", "", venue=venue),
-                ". Nothing was changed",
-            )
+            f"no device named {query!r} is enrolled in {venue}",
+            ShowDevices().phrase("; '{}' lists the known devices", ""),
+            ". If this office was restored from a backup, sync it with a running device",
+            Publish().phrase(": '{}'", "", venue=venue),
+            ". Nothing was changed",
         )
     active = {holder.serial for holder in authority.active_devices()}
     by_fingerprint = {certificate.fingerprint: certificate for certificate in found}

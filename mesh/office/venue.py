@@ -62,7 +62,7 @@ _ZONES_PER_EDIT: Final = 200
 """This many of the longest device and zone names fit in one entry."""
 
 
-class NotIssued(LocalError):
+class NotIssued(Refusal):
     """No certificate was issued for that name."""
 
 

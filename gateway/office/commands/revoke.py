@@ -6,9 +6,7 @@ A revocation has a cutoff (`--cut`): the moment in the device's history up to wh
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -18,10 +16,10 @@ import click
 import trio
 
 from gateway.office.commands.publish import print_registry_update
-from gateway.office.text.keys import warning_lines
+from gateway.office.text.keys import key_warnings
 from gateway.office.text.revoke import preview_lines, timeline_lines
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines, exit_on_error, is_declined
 from mesh.commands.unpublished import report_unpublished
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
@@ -156,7 +154,7 @@ def revoke_command(  # noqa: PLR0913 - one parameter per option
         echo(f"Wrote {out}. Import it on any device with 'tapmesh device load'; that device passes it on.")
     report_unpublished(venue)
     if result.keys is not None:
-        echo_lines(warning_lines(result.keys, venue))
+        echo_lines(key_warnings(result.keys, venue))
 
 
 @click.command("retire")
@@ -223,12 +221,8 @@ def _unix_ms(local_time: datetime) -> int:
 def _review(preview: RevocationPreview, *, is_confirmed: bool) -> None:
     """Print the preview and, on a terminal, ask whether to sign."""
     echo_lines(preview_lines(preview))
-    if is_confirmed or not preview.is_new or not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
-        return
-    with suppress(click.Abort):  # Ctrl-C and Ctrl-D decline.
-        if click.confirm("Sign this revocation?"):
-            return
-    raise RevocationDeclined("not confirmed, so this revocation was not signed")
+    if preview.is_new and not is_confirmed and is_declined("Sign this revocation?"):
+        raise RevocationDeclined("not confirmed, so this revocation was not signed")
 
 
 def _print_revocation(result: RevocationResult) -> None:

@@ -14,9 +14,8 @@ import trio
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.replica import Replica
-from gateway.office.text.keys import warning_lines
+from gateway.office.text.keys import key_warnings
 from gateway.office.text.revoke import preview_lines
-from mesh.commands.unpublished import office_command
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus
@@ -201,11 +200,3 @@ def _cutoff(form: Submission) -> CutoffRequest:
 
 def _key_advice(keys: KeyStatus | None, venue: Path) -> list[str]:
     return [] if keys is None else key_warnings(keys, venue)
-
-
-def key_warnings(keys: KeyStatus, venue: Path) -> list[str]:
-    """Return the command's advice on wristband keys, as paragraphs."""
-    text = "\n".join(warning_lines(keys, venue)).replace("\n  ", " ")
-    command = office_command(venue, "venue", "keys", "rotate")
-    text = text.replace(f"run: {command}", "rotate the key in Settings.").replace(f"with: {command}", "in Settings.")
-    return text.splitlines()

@@ -87,10 +87,6 @@ def key_warnings(status: KeyStatus, venue: Path) -> list[str]:
     return warnings
 
 
-def warning_lines(status: KeyStatus, venue: Path) -> list[str]:
-    return [line for warning in key_warnings(status, venue) for line in warning.split("\n")]
-
-
 def _rotations_left(status: KeyStatus) -> str:
     return f"{status.rotations_left} of {LAST_GENERATION - 1}"
 

@@ -41,7 +41,7 @@ from mesh.core.kinds import SELLING, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.remedies import ConfirmMove, Publish, Retire, advise
+from mesh.remedies import ConfirmMove, Publish, Refusal, Retire
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file
@@ -59,7 +59,7 @@ class NoAuthority(LocalError):
     """The directory has no root key."""
 
 
-class NameTaken(LocalError):
+class NameTaken(Refusal):
     """A certificate was issued for this name, or one easily confused with it; nothing was signed."""
 
 
@@ -71,7 +71,7 @@ class NoRoles(LocalError):
     """A certificate needs at least one role; nothing was signed."""
 
 
-class AuthorityRestored(LocalError):
+class AuthorityRestored(Refusal):
     """The authority was restored or copied, so its registry may be stale; nothing was signed."""
 
 
@@ -141,13 +141,11 @@ class Authority:
         if self.is_restored:
             venue = self.directory.parent
             raise AuthorityRestored(
-                advise(
-                    f"{venue} was restored from a backup or moved. Later enrolments and used join codes are unknown "
-                    "here, so a name could be issued twice or a used code accepted again. Nothing was changed. ",
-                    Publish().phrase("Sync with a running device: '{}'", "Sync with a device first", venue=venue),
-                    ". If the original was not used after it was copied",
-                    ConfirmMove().phrase(": '{}'", ", confirm the move", venue=venue),
-                )
+                f"{venue} was restored from a backup or moved. Later enrolments and used join codes are unknown "
+                "here, so a name could be issued twice or a used code accepted again. Nothing was changed. ",
+                Publish().phrase("Sync with a running device: '{}'", "Sync with a device first", venue=venue),
+                ". If the original was not used after it was copied",
+                ConfirmMove().phrase(": '{}'", ", confirm the move", venue=venue),
             )
 
     def sign_request(self, request: EnrolmentRequest, roles: frozenset[Role]) -> DeviceCertificate:
@@ -221,11 +219,9 @@ def check_not_issued(
     for certificate in active:
         if same_device_name(request.name, certificate.name):
             raise NameTaken(
-                advise(
-                    f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled under that name. Names must "
-                    "be unique, because they identify devices on receipts. Choose another name or, if that device is ",
-                    Retire().phrase("permanently gone, free its name with '{}'.", "permanently gone, retire it."),
-                )
+                f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled under that name. Names must "
+                "be unique, because they identify devices on receipts. Choose another name or, if that device is ",
+                Retire().phrase("permanently gone, free its name with '{}'.", "permanently gone, retire it."),
             )
 
 

@@ -20,12 +20,11 @@ from mesh.core.kinds import Kind, Operation
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
-from mesh.errors import LocalError
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.remedies import (
     ListCases,
+    Refusal,
     ShowWristband,
-    advise,
     option,
 )
 from mesh.views.config.document import VenueConfig
@@ -51,11 +50,11 @@ _CASES_SUGGESTED_MAX: Final = 8
 _UNASSESSED: Final = Risk()
 
 
-class NoSuchCase(LocalError):
+class NoSuchCase(Refusal):
     """The name of a case or branch is unknown or ambiguous."""
 
 
-class NoProof(LocalError):
+class NoProof(Refusal):
     """The stored entries are not sufficient for a proof."""
 
 
@@ -297,12 +296,10 @@ def match_cases(name: str, cases: Iterable[DoubleSpendCase]) -> list[DoubleSpend
     matches = [case for case in cases if _is_named(case, _digits(name))]
     if not matches:
         raise NoSuchCase(
-            advise(
-                f"no case or double-spent wristband matches {name!r}. Its taps may not have synced yet, or one of them "
-                "was aborted or revoked",
-                ListCases().phrase(". '{}' shows the known cases", ""),
-                option(", and 'tapmesh cases history' the taps of any wristband"),
-            )
+            f"no case or double-spent wristband matches {name!r}. Its taps may not have synced yet, or one of them "
+            "was aborted or revoked",
+            ListCases().phrase(". '{}' shows the known cases", ""),
+            option(", and 'tapmesh cases history' the taps of any wristband"),
         )
     if len({case.card for case in matches}) > 1:
         raise _ambiguous(name, matches)
@@ -350,7 +347,7 @@ def prove_case(case: DoubleSpendCase, root: VenueRoot) -> DoubleSpendProof:
     if len(firsts) < 2:
         problem = f"case {case.id} has no proof, because only one of its branches starts with a signed tap"
         history = ShowWristband(wristband_number(case.card))
-        raise NoProof(advise(problem, history.phrase(". '{}' lists the signed taps", "")))
+        raise NoProof(problem, history.phrase(". '{}' lists the signed taps", ""))
     signed = [(tap.genesis.entry, tap.entry.data) for tap in firsts if tap.entry is not None][:DOUBLE_SPEND_TAPS_MAX]
     proof = prove_double_spend(root, signed)[0] if len(signed) > 1 else None
     if proof is None:

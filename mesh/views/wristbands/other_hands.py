@@ -16,7 +16,6 @@ from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.remedies import (
     ShowCase,
     ShowWristband,
-    advise,
     option,
 )
 from mesh.views.wristbands.account import Basis, WristbandAccount, describe_fork, index_by_record_read, walk_branch
@@ -111,11 +110,9 @@ def _refuse_reissue(name: str | None, taps: Iterable[BranchTap]) -> None:
     for tap in taps:
         if (new := tap.moved_to) and branch_name(tap.transaction.written) == (name or "").strip().lower():
             raise NoSuchCase(
-                advise(
-                    f"tap {name} moved the balance to wristband {wristband_number(new)}. If someone else has that one, "
-                    f"'reissue {wristband_number(new)}' at a till blocks it and returns the rest. Then dispute its ",
-                    ShowWristband(wristband_number(new)).phrase("purchases: see '{}'", "purchases"),
-                )
+                f"tap {name} moved the balance to wristband {wristband_number(new)}. If someone else has that one, "
+                f"'reissue {wristband_number(new)}' at a till blocks it and returns the rest. Then dispute its ",
+                ShowWristband(wristband_number(new)).phrase("purchases: see '{}'", "purchases"),
             )
 
 
@@ -123,7 +120,7 @@ def _select_tap(name: str, taps: Sequence[BranchTap]) -> Transaction:
     matches = [tap.transaction for tap in taps if branch_name(tap.transaction.written) == name.strip().lower()]
     if len(matches) != 1:
         hint = option(". 'tapmesh cases history' lists its taps")
-        raise NoSuchCase(advise(f"{name!r} does not match exactly one tap of this wristband", hint))
+        raise NoSuchCase(f"{name!r} does not match exactly one tap of this wristband", hint)
     return matches[0]
 
 
@@ -187,7 +184,7 @@ def _open_case(source: CaseSource, card: bytes, account: WristbandAccount, start
     """Fork the history before a tap."""
     if any(tap.consumed == start.consumed and tap != start for tap in account.history):
         problem = f"tap {branch_name(start.written)} is invalid, or starts a branch of another case"
-        raise NoSuchCase(advise(problem, ShowCase(wristband_number(card)).phrase(". See '{}'", "")))
+        raise NoSuchCase(problem, ShowCase(wristband_number(card)).phrase(". See '{}'", ""))
     (untapped,) = _untapped_branch(source, account, start).taps
     fork = describe_fork([untapped.transaction, start], index_by_record_read(account.history), Basis.CLAIM)
     return build_case(source, card, account, fork)

@@ -11,12 +11,11 @@ from dataclasses import dataclass, replace
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
-from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
 from mesh.remedies import (
     ChangeLimits,
+    Refusal,
     UseNewestRules,
-    advise,
     option,
 )
 from mesh.views.config.document import VenueConfig
@@ -28,7 +27,7 @@ from mesh.views.wristbands.payouts import paid_out_minor
 from mesh.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
 
 
-class CannotResolve(LocalError):
+class CannotResolve(Refusal):
     """The decision was refused, and nothing was signed."""
 
     def __init__(self, reason: str) -> None:
@@ -49,11 +48,9 @@ class DecisionDraft:
 def require_decision_rules(config: VenueConfig, needed: int = RULES_DECISIONS) -> None:
     if config.rules < needed:
         raise CannotResolve(
-            advise(
-                f"this event uses version {config.rules} of the accounting rules, and such decisions need version "
-                f"{needed}. Update every reader, gateway and settlement service, then ",
-                UseNewestRules(),
-            )
+            f"this event uses version {config.rules} of the accounting rules, and such decisions need version "
+            f"{needed}. Update every reader, gateway and settlement service, then ",
+            UseNewestRules(),
         )
 
 
@@ -76,7 +73,7 @@ def draft_decision(
     if action is CaseAction.WRITE_OFF:
         decision = _write_off(case, previous, config, has_paid=has_paid)
     elif kept is None:
-        raise CannotResolve(advise("choose the guest's own branch", option(" with --keep"), ": ", branch_choices(case)))
+        raise CannotResolve("choose the guest's own branch", option(" with --keep"), ": ", branch_choices(case))
     elif action is CaseAction.CREDIT and kept.is_reissue and _is_double_reissue(case):
         raise CannotResolve(
             "this account was reissued twice, and a credit would leave the replacements blocked. Unblock one"
@@ -194,12 +191,10 @@ def _check_unblock(
     if above_cap_minor:
         money = config.currency.format
         raise CannotResolve(
-            advise(
-                f"the other branches spent {money(above_cap_minor)} more than the reimbursement cap of "
-                f"{money(config.caps.copy_minor)}, so the wristband would show more than its real balance. ",
-                ChangeLimits().phrase("Raise the cap with '{} --copy-cap'", "Raise the cap"),
-                ", or credit the case and reissue the wristband at a till",
-            )
+            f"the other branches spent {money(above_cap_minor)} more than the reimbursement cap of "
+            f"{money(config.caps.copy_minor)}, so the wristband would show more than its real balance. ",
+            ChangeLimits().phrase("Raise the cap with '{} --copy-cap'", "Raise the cap"),
+            ", or credit the case and reissue the wristband at a till",
         )
     if (stray := _find_unattributed_tap(source, case)) is not None:
         raise CannotResolve(
