@@ -6,12 +6,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-if TYPE_CHECKING:
-    from run import Record, Tap
+from signed_logs import ISSUE, REISSUE, SALE, TOP_UP, VOID, Record, Tap
 
-ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
 BLANK = bytes(16)
 
 

@@ -326,6 +326,18 @@ def test_source_has_no_import_cycle_and_uses_no_alias():
     assert [pair for pair in imports if pair[1] in MOVED_MODULES] == []
 
 
+def test_experiments_have_no_import_cycle():
+    """An experiment is a script, so it imports the files beside it by their bare names."""
+    imports = [
+        (module, f"{module.rpartition('.')[0]}.{name}" if path.with_name(f"{name}.py").exists() else name)
+        for module, path in SOURCES.items()
+        if covered(("experiments",), module)
+        for _, name in imported_by(module, ast.parse(path.read_bytes()), is_package=False, known=frozenset(SOURCES))
+    ]
+    assert ("experiments.016_reckoning.run", "experiments.016_reckoning.history_audit") in imports
+    assert find_cycle(imports) is None
+
+
 REPLICATION: Final = (
     "mesh.node",
     "mesh.replication",
