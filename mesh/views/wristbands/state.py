@@ -54,3 +54,5 @@ class WristbandState:
         """The old wristbands that each new one replaced."""
         self.virtual_records: Table[bytes] = tables.open("records after reissues")
         """Hash prefix of `record_after_reissue`, by that of the replaced record."""
+        self.adjustments = 0
+        """Number of aborts, claims and payout entries folded. It invalidates the account cache, and is not saved."""

@@ -1,9 +1,8 @@
 """The incremental view of all wristbands: balances, double spends and blocks.
 
-Folding a tap takes a few microseconds: it is validated and appended to its wristband's packed transactions. Accounts
-(:mod:`mesh.views.wristbands.account`) are computed only on demand. To detect double spends as they arrive, a substring
-search finds taps that contradict a stored one, or share its consumed record or tap id. Only those *candidate*
-wristbands are evaluated, and again whenever an abort, a fork or a revocation changes which taps are valid.
+Accounts (:mod:`mesh.views.wristbands.account`) are computed only on demand. Only the *candidates* that
+:mod:`mesh.views.wristbands.ingest` finds are evaluated for double spends as taps arrive, and again whenever an abort, a
+fork or a revocation changes which taps are valid.
 
 `card` is always an 8-byte wristband id, and a hash prefix is the first 16 bytes of a SHA-256 hash.
 """
@@ -11,76 +10,46 @@ wristbands are evaluated, and again whenever an abort, a fork or a revocation ch
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Collection, Iterable, KeysView, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, KeysView
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
-from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
-from mesh.entries.aborted_credit import decode_aborted_credit
-from mesh.entries.fields import BODY, KIND, SEQ
-from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
-from mesh.entries.tap_body import TapValues, decode_abort, decode_tap, decode_taps
 from mesh.entries.tap_validation import (
-    LogAuthor,
     TapRejection,
-    TapValidation,
-    VoidOrReissue,
-    abort_applies,
-    author_of,
-    validate_taps,
 )
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import decode_record, is_parent, record_hash
 from mesh.errors import PeerError
 from mesh.replication.trust import TrustView
-from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount
+from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
 from mesh.views.wristbands.accounting import apply_rules
 from mesh.views.wristbands.claims import decision_claim, decode_manager_claim
 from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.views.wristbands.history import TapRecords
+from mesh.views.wristbands.ingest import TapListener, WristbandIngest
+from mesh.views.wristbands.opened_logs import OpenedLogs
 from mesh.views.wristbands.packed_transactions import (
     PACKED,
-    PARENT_OF_READ,
-    TAP_ID_AT,
     canonical_form,
-    collides,
-    contains_field,
-    may_fork,
 )
 from mesh.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import (
     find_duplicate_reissues,
     find_predecessors,
     paid_before_reissue_minor,
-    record_after_reissue,
 )
 from mesh.views.wristbands.risk import assess_at_reader
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
-from mesh.views.wristbands.state import POSITION, AbortRef, WristbandState
+from mesh.views.wristbands.state import POSITION, WristbandState
 from mesh.views.wristbands.uncorroborated import uncorroborated_revoked_taps
 
-_TAP: Final = int(Kind.TAP)
 _VOID: Final = int(Operation.VOID)
-_ABORT: Final = int(Kind.ABORT)
-_REIMBURSEMENT: Final = int(Kind.BORNE)
-
-
-@dataclass(slots=True)
-class _Log:
-    log_id: bytes
-    author: LogAuthor
-    known_heads: tuple[KnownHead, ...]
-
-
-_TapListener: TypeAlias = (
-    "Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[TapValidation]], None]"
-)
 
 
 @dataclass(slots=True)
@@ -112,16 +81,12 @@ class WristbandsView:
         self.trust = TrustView(tables) if trust is None else trust
         tables = tables or Tables()
         self._state = WristbandState(tables)
+        self._logs = OpenedLogs(self._state, self.trust, None if sharing is None else sharing.numbers)
+        self._ingest = WristbandIngest(self._state, self._logs.by_number, None if sharing is None else sharing.one)
         self.payouts = PayoutsView(
-            tables, lambda entry: not self._is_untrusted(entry), lambda: self.rules() >= RULES_BANK_PAYOUTS
+            tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_BANK_PAYOUTS
         )
-        self._logs: dict[int, _Log] = {}
-        self._log_numbers: dict[bytes, int] = {}
-        """The numbers of the opened logs."""
-        self._next_number = len(self._state.log_numbers)
         self._pool = sharing
-        self._adjustments_folded = 0
-        """Number of aborts, claims and payout entries folded; invalidates the account cache."""
         self._account_cache: tuple[tuple[bytes, int, int, int], bytes, WristbandAccount] | None = None
         """The last computed account with its inputs. A tap queries the same wristband several times."""
         self._unpacked: tuple[bytes, list[Transaction]] = b"", []
@@ -130,150 +95,27 @@ class WristbandsView:
         """Entry ids of the conflicts already reported, by wristband id and consumed record."""
         self.rules: Callable[[], int] = lambda: RULES_INITIAL
         """Hook that returns the event's accounting rules version (:mod:`mesh.views.membership.rules_version`)."""
-        self.judged: _TapListener | None = None
+        self.judged: TapListener | None = None
         """Hook called for each folded batch of taps with the log id, entry ids, bodies and validation results."""
 
     # -- Folding ---------------------------------------------------------------------------------------------------
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> None:
         """Register a log's author. Call this before folding any of its entries."""
-        if log_id not in self._log_numbers:
-            number = self._state.log_numbers.get(log_id)
-            if number is None:
-                pool = self._pool
-                number = self._next_number if pool is None else pool.numbers.setdefault(log_id, len(pool.numbers))
-                self._state.log_numbers[log_id] = number
-                self._next_number += 1
-            self._log_numbers[log_id] = number
-            self._logs[number] = _Log(log_id, author_of(genesis.certificate), genesis.known_heads)
+        if log_id not in self._logs.numbers:
+            self._logs.add(log_id, genesis)
             self.trust.open_log(log_id, genesis.certificate.serial)
 
     def fold(self, run: EntryBatch) -> list[bytes]:
         """Add a batch of an opened money log. Return the ids of the wristbands that have a new conflict."""
-        number = self._log_numbers[run.log_id]
-        to_check: list[bytes] = []
+        number = self._logs.numbers[run.log_id]
         version = self.trust.version
         self.trust.fold(run)
-        if all(fields[KIND] == _TAP for fields in run.fields):
-            self._fold_taps(number, run.fields, run.ids, to_check)
-        else:
-            taps = [index for index, fields in enumerate(run.fields) if fields[KIND] == _TAP]
-            self._fold_taps(number, [run.fields[index] for index in taps], [run.ids[index] for index in taps], to_check)
-            for fields, identifier in zip(run.fields, run.ids, strict=True):
-                if fields[KIND] == _ABORT:
-                    to_check += self._fold_abort(
-                        AbortRef(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES]), fields[BODY]
-                    )
-                elif fields[KIND] == Kind.ABORTED_CREDIT:
-                    ref = AbortRef(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
-                    with suppress(PeerError):
-                        self._state.aborted_credits.edit(decode_aborted_credit(fields[BODY]), dict)[ref] = None
-                elif fields[KIND] == _REIMBURSEMENT:
-                    self._fold_reimbursement(number, fields, identifier)
+        to_check = self._ingest.fold(number, run, self.judged)
         if self.trust.version != version:
             # A revoked device's log now connects to its cutoff, so entries folded earlier may have become valid.
-            return self._newly_conflicted(self._add_candidates(to_check) + sorted(self._state.candidates))
-        return self._newly_conflicted(self._add_candidates(to_check)) if to_check else []
-
-    def _add_candidates(self, cards: list[bytes]) -> list[bytes]:
-        for card in cards:
-            self._state.candidates[card] = self._state.packed[card]
-        return cards
-
-    def _fold_taps(self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], to_check: list[bytes]) -> None:
-        decoded = decode_taps([fields[BODY] for fields in taps])
-        results = validate_taps(decoded, self._logs[number].author)
-        if self.judged is not None:
-            self.judged(self._logs[number].log_id, ids, decoded, results)
-        by_wristband, read, pack = self._state.packed.changed, self._state.packed.get, PACKED.pack
-        intern = None if self._pool is None else self._pool.one
-        for fields, identifier, values, result in zip(taps, ids, decoded, results, strict=True):
-            if not isinstance(result, tuple):
-                if isinstance(result, TapRejection):
-                    self._reject(number, fields[SEQ], result)
-                else:
-                    self._fold_void_or_reissue(result, number, fields, identifier, to_check)
-                continue
-            assert values is not None, "an undecodable body is rejected as malformed"
-            card, consumed = result
-            tap_id, operation, amount, witness, written, _ = values
-            parent = witness[PARENT_OF_READ]
-            packed = pack(consumed, tap_id, identifier, number, fields[SEQ], amount, operation, written, parent)
-            stored = by_wristband.get(card) or read(card)
-            if stored is None:
-                by_wristband[card if intern is None else intern(card)] = packed if intern is None else intern(packed)
-            elif consumed in stored or tap_id in stored or may_fork(stored, witness, written):  # With false positives.
-                self._add_checked(card, stored, packed, to_check, (witness, written))
-            else:
-                by_wristband[card] = stored + packed if intern is None else intern(stored + packed)
-        if awaited := self._state.awaited_sales:
-            for values in decoded:
-                if values is not None and values[0] in awaited:
-                    to_check += sorted(awaited.pop(values[0]) or ())
-
-    def _fold_void_or_reissue(
-        self, result: VoidOrReissue, number: int, fields: Fields, identifier: bytes, to_check: list[bytes]
-    ) -> None:
-        """Add a void or a reissue. These are rare, so they are kept out of the optimised loop above."""
-        tap = decode_tap(fields[BODY])
-
-        def add(card: bytes, consumed: bytes, operation: int) -> None:
-            details = (number, fields[SEQ], tap.amount_minor, operation, tap.written, tap.witness[PARENT_OF_READ])
-            packed = PACKED.pack(consumed, tap.tap_id, identifier, *details)
-            records = None if operation == MOVED_AWAY else (tap.witness, tap.written)
-            self._add_checked(card, self._state.packed.get(card) or b"", packed, to_check, records)
-
-        add(result.card, result.consumed, result.operation)
-        if result.voided:
-            self._state.voided[identifier[:HASH_PREFIX_BYTES]] = result.voided
-            if result.card in self._state.candidates:
-                to_check.append(result.card)
-            if not contains_field(self._state.packed[result.card], TAP_ID_AT, result.voided):
-                self._state.awaited_sales.edit(result.voided, set).add(result.card)
-        if result.replaced is not None:
-            old, consumed = result.replaced
-            add(old, consumed, MOVED_AWAY)
-            self._state.replaces.edit(result.card, set).add(old)
-            self._state.virtual_records[consumed] = record_hash(record_after_reissue(tap.about))[:HASH_PREFIX_BYTES]
-
-    def _add_checked(
-        self, card: bytes, stored: bytes, packed: bytes, to_check: list[bytes], records: tuple[bytes, bytes] | None
-    ) -> None:
-        """Store a transaction unless it is already stored, and queue its wristband if it may be in a conflict.
-
-        `records` are those read and written. They are None for the old wristband of a reissue, which conflicts with any
-        later tap, however many writes are missing in between.
-        """
-        if not contains_field(stored, 0, packed):
-            self._state.packed[card] = stored + packed
-        if records is None or collides(stored, packed) or may_fork(stored, *records):
-            to_check.append(card)
-
-    def _fold_abort(self, ref: AbortRef, body: bytes) -> list[bytes]:
-        """Add an abort. Return the candidates with its tap, which may have shadowed a duplicate that is now valid."""
-        try:
-            abort = decode_abort(body)
-        except PeerError:
-            self._reject(ref.log, ref.seq, TapRejection.MALFORMED)
-            return []
-        # A dict as an ordered set: a device that aborts one tap id repeatedly must not make folding quadratic.
-        self._state.aborts_by_tap.edit(abort.tap_id, dict)[ref] = None
-        self._state.aborts_by_record.edit(abort.written_hash[:HASH_PREFIX_BYTES], dict)[ref] = None
-        self._adjustments_folded += 1
-        return sorted(card for card, packed in self._state.candidates.items() if abort.tap_id in packed)
-
-    def _fold_reimbursement(self, number: int, fields: Fields, identifier: bytes) -> None:
-        try:
-            body = decode_reimbursement(fields[BODY])
-        except PeerError:
-            self._reject(number, fields[SEQ], TapRejection.MALFORMED)
-            return
-        if Operation.REISSUE not in self._logs[number].author.operations:  # Only tills may reimburse.
-            self._reject(number, fields[SEQ], TapRejection.ROLE)
-            return
-        entry_id = identifier[:HASH_PREFIX_BYTES]
-        claim = ReimbursementClaim(body.consumed, body.tap_id, body.amount_minor, entry_id, number, fields[SEQ])
-        self._add_claim(body.card, claim)
+            return self._newly_conflicted(to_check + sorted(self._state.candidates))
+        return self._newly_conflicted(to_check) if to_check else []
 
     def fold_decision(
         self,
@@ -290,27 +132,17 @@ class WristbandsView:
         except PeerError:
             return
         if Role.MANAGER in roles:
-            number = self._log_numbers[log_id]
-            self._add_claim(decision.card, decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], number, seq))
+            number = self._logs.numbers[log_id]
+            self._ingest.add_claim(decision.card, decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], number, seq))
 
     def fold_payout(
         self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes, *, kind: int, time_ms: int
     ) -> None:
         """Add an entry about bank payouts of an opened control log. Ignore it if malformed or not a manager's."""
         if Role.MANAGER in roles:
-            position = EntryPosition(self._log_numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
+            position = EntryPosition(self._logs.numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
             self.payouts.add(kind, body, position, time_ms)
-            self._adjustments_folded += 1
-
-    def _add_claim(self, card: bytes, claim: ReimbursementClaim) -> None:
-        self._state.claims.edit(card, dict)[claim] = None
-        self._adjustments_folded += 1
-
-    def _reject(self, number: int, seq: int, reason: TapRejection) -> None:
-        """Record a rejection. If a fork has two entries at this seq, the reason kept is independent of their order."""
-        position = POSITION.pack(number, seq)
-        known = self._state.rejected.get(position) or reason
-        self._state.rejected[position] = min(known, reason, key=lambda rejection: rejection.name)
+            self._state.adjustments += 1
 
     def _newly_conflicted(self, cards: Iterable[bytes]) -> list[bytes]:
         return [card for card in dict.fromkeys(cards) if self._note_new_conflicts(card)]
@@ -367,7 +199,7 @@ class WristbandsView:
     def trusted_records(self, card: bytes) -> set[bytes]:
         """Return the records that trusted entries wrote to a wristband, including those of aborted taps."""
         taps = self.taps(card)
-        return {written for txn, written in taps if txn.operation != MOVED_AWAY and not self._is_untrusted(txn)}
+        return {written for txn, written in taps if txn.operation != MOVED_AWAY and not self._logs.is_untrusted(txn)}
 
     def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
         """Return the ids of the old wristbands that a well-formed reissue, valid or not, moved onto this one."""
@@ -375,13 +207,13 @@ class WristbandsView:
 
     def log_ids(self) -> dict[int, bytes]:
         """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""
-        return {number: log.log_id for number, log in self._logs.items()}
+        return {number: log.log_id for number, log in self._logs.by_number.items()}
 
     def digest(self) -> bytes:
         """Return a SHA-256 digest of all transactions, claims and payouts, valid or not, for comparing replicas."""
         digest = hashlib.sha256()
         cache = {} if self._pool is None else self._pool.ordered
-        ids = {number.to_bytes(4, "big"): log.log_id for number, log in self._logs.items()}
+        ids = {number.to_bytes(4, "big"): log.log_id for number, log in self._logs.by_number.items()}
         for card in sorted(self._state.packed):
             stored = self._state.packed[card]
             canonical = cache.get(stored)
@@ -398,18 +230,18 @@ class WristbandsView:
         """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
         stored = self._state.packed.get(card) or b""
         rules = self.rules()
-        cache_key = (card, self.trust.version, self._adjustments_folded, rules)
+        cache_key = (card, self.trust.version, self._state.adjustments, rules)
         if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] == stored:
             return self._account_cache[2]
         transactions = self._transactions(card)
-        claims = filter(self._is_claim_valid, self._state.claims.get(card) or ())
-        invalid_ids, read = self._invalid_ids(transactions), partial(_read_records, stored)
+        claims = filter(self._logs.is_claim_valid, self._state.claims.get(card) or ())
+        invalid_ids, read = self._logs.invalid_ids(transactions), partial(_read_records, stored)
         account = apply_rules(
             rules,
             transactions,
             invalid_ids,
             claims,
-            is_revoked=self._is_revoked,
+            is_revoked=self._logs.is_revoked,
             read=read,
             payouts=self.payouts.of(card),
         )
@@ -419,9 +251,6 @@ class WristbandsView:
     def _requires_corroboration(self) -> bool:
         """Return True if the rules of :mod:`mesh.views.wristbands.uncorroborated` are enabled and could matter."""
         return bool(self.trust.revocations) and self.rules() >= RULES_CORROBORATION
-
-    def _is_revoked(self, log: int) -> bool:
-        return self.trust.is_revoked(self._logs[log].log_id)
 
     def _transactions(self, card: bytes) -> list[Transaction]:
         stored, (packed, transactions) = self._state.packed.get(card) or b"", self._unpacked
@@ -472,7 +301,9 @@ class WristbandsView:
         account = self.account(card)
         presented = record_hash[:16]
         uncorroborated = (
-            uncorroborated_revoked_taps(account.history, self._is_revoked) if self._requires_corroboration() else ()
+            uncorroborated_revoked_taps(account.history, self._logs.is_revoked)
+            if self._requires_corroboration()
+            else ()
         )
         others = [txn for txn in account.history if txn.tap_id != tap_id and txn not in uncorroborated]
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
@@ -502,7 +333,7 @@ class WristbandsView:
     def refused(self) -> dict[tuple[bytes, int], TapRejection]:
         """Return the reason for each rejected money entry, by log id and seq."""
         positions = ((POSITION.unpack(position), reason) for position, reason in self._state.rejected.items())
-        return {(self._logs[number].log_id, seq): reason for (number, seq), reason in positions}
+        return {(self._logs.by_number[number].log_id, seq): reason for (number, seq), reason in positions}
 
     def writes(self, card: bytes, record_hash: bytes) -> bool:
         """Return True if a valid tap wrote the record with this hash."""
@@ -512,20 +343,22 @@ class WristbandsView:
         """Return the log id and seq of the valid tap that wrote the record with this hash, or None."""
         written = record_hash[:HASH_PREFIX_BYTES]
         writer = next((txn for txn in self.account(card).counted if txn.written == written), None)
-        return None if writer is None else (self._logs[writer.log].log_id, writer.seq)
+        return None if writer is None else (self._logs.by_number[writer.log].log_id, writer.seq)
 
     def writers(self, card: bytes) -> set[bytes]:
         """Return the ids of the logs that contain taps of this wristband."""
-        return {self._logs[txn.log].log_id for txn, _ in self.taps(card)}
+        return {self._logs.by_number[txn.log].log_id for txn, _ in self.taps(card)}
 
     def given_up_by(self, written: bytes) -> frozenset[bytes]:
         """Return the log keys of the devices whose trusted aborts name the record with the hash prefix `written`."""
         aborts = self._state.aborts_by_record.get(written) or ()
-        return frozenset(self._logs[abort.log].author.log_key for abort in aborts if not self._is_untrusted(abort))
+        return frozenset(
+            self._logs.by_number[abort.log].author.log_key for abort in aborts if not self._logs.is_untrusted(abort)
+        )
 
     def has_aborted_credit(self, card: bytes) -> bool:
         """Return True if a trusted device aborted a torn credit of this wristband, which a copy may still show."""
-        return not all(map(self._is_untrusted, self._state.aborted_credits.get(card) or ()))
+        return not all(map(self._logs.is_untrusted, self._state.aborted_credits.get(card) or ()))
 
     def counted(self) -> set[Transaction]:
         """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""
@@ -534,28 +367,11 @@ class WristbandsView:
     def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes, bytes]) -> Transaction:
         consumed, tap_id, entry_id, log, seq, amount, operation, written, _ = packed
         written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
-        author = self._logs[log].author.key_id
+        author = self._logs.by_number[log].author.key_id
         return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
 
-    def _invalid_ids(self, transactions: Sequence[Transaction]) -> frozenset[bytes]:
-        return frozenset(txn.entry_id for txn in transactions if self._is_untrusted(txn) or self.is_aborted(txn))
-
-    def _is_untrusted(self, entry: Transaction | ReimbursementClaim | AbortRef | EntryPosition) -> bool:
-        return not self.trust.counts(self._logs[entry.log].log_id, entry.seq, entry.entry_id)
-
     def is_aborted(self, txn: Transaction) -> bool:
-        return self._has_abort(txn.tap_id, txn)
-
-    def _is_claim_valid(self, claim: ReimbursementClaim) -> bool:
-        """Return True if the claim is trusted and not aborted. An abort names a claim by its entry id."""
-        return not self._is_untrusted(claim) and not self._has_abort(claim.entry_id, claim)
-
-    def _has_abort(self, tap_id: bytes, entry: Transaction | ReimbursementClaim) -> bool:
-        log = self._logs[entry.log]
-        return any(
-            abort_applies(self._logs[abort.log], abort.seq, log, entry.seq) and not self._is_untrusted(abort)
-            for abort in self._state.aborts_by_tap.get(tap_id) or ()
-        )
+        return self._logs.has_abort(txn.tap_id, txn)
 
     def _conflict(self, card: bytes, branches: ConflictBranches) -> Conflict:
         taps = tuple(self.ref(card, txn) for txn in branches.facts)
@@ -564,7 +380,7 @@ class WristbandsView:
     def ref(self, card: bytes, fact: Transaction) -> TapRef:
         """Convert a transaction into a reference that is meaningful outside this view."""
         return TapRef(
-            self._logs[fact.log].log_id,
+            self._logs.by_number[fact.log].log_id,
             fact.seq,
             fact.tap_id,
             card,
