@@ -117,7 +117,7 @@ class LocalLedger(SqliteLedger):
         )
         affected.update(recomputed, self.outbox.wristbands_consuming(self._ingest.aborted_records))
         for wristband in sorted(affected):
-            self.outbox.enqueue_wristband(self.card(wristband))
+            self.outbox.enqueue_wristband(self.reports.card(wristband))
 
 
 def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:

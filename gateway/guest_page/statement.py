@@ -98,7 +98,7 @@ class GuestLedger(VenueLedger):
 
     def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
         super().__init__(rows, root)
-        holdings = self.holdings()
+        holdings = self.reports.holdings()
         holdings.fold_closes()
         self.is_complete = not find_finality(holdings).is_provisional
         """True if every bar that is known to have opened has closed, and the ledger has all of its entries."""
@@ -117,7 +117,7 @@ class GuestLedger(VenueLedger):
             return None
         account = postings.account
         unexplained_minor = self._unexplained_minor(postings)
-        paid_before_minor = self.paid_before_reissue(wristband, account)
+        paid_before_minor = self.reports.paid_before_reissue(wristband, account)
         return Statement(
             wristband,
             max(0, account.balance_minor + unexplained_minor - paid_before_minor),

@@ -58,7 +58,7 @@ class SelftestLedger:
     def orders(self, prefix: str) -> list[str]:
         """Return the ids, starting with `prefix`, of the online orders that reserve stock."""
         with self.store.read() as ledger:
-            order_ids = {buyer for shelf in ledger.stock() for buyer, _ in shelf.line if isinstance(buyer, str)}
+            order_ids = {buyer for shelf in ledger.reports.stock() for buyer, _ in shelf.line if isinstance(buyer, str)}
         return sorted(buyer for buyer in order_ids if buyer.startswith(prefix))
 
 
@@ -99,7 +99,7 @@ def find_register(database: SelftestLedger, name: str | None) -> RegisterUnderTe
             raise LedgerNotFound(f"no test was started: {REBUILD_NEEDED}")
         registers = [
             bar.device
-            for bar in ledger.open_bars()
+            for bar in ledger.reports.open_bars()
             if bar.heard_ms is not None and (name is None or same_device_name(bar.device.name, name))
         ]
         if not registers:
@@ -107,7 +107,7 @@ def find_register(database: SelftestLedger, name: str | None) -> RegisterUnderTe
                 f"{name or 'no register'} has{' never' if name else ''} synced: no test was started. Start the "
                 f"register, a gateway and this service, and check that they are connected ('tapmesh status')"
             )
-        config, prices = ledger.document(), ledger.catalogue()
+        config, prices = ledger.document(), ledger.reports.catalogue()
         if config is None or prices is None or not prices.at(registers[0].name).products:
             raise NotPrepared(
                 f"no price list for {registers[0].name} has been received",

@@ -79,7 +79,7 @@ class RegisterSnapshot:
 def take_snapshot(ledger: VenueLedger, register: DeviceCertificate) -> RegisterSnapshot:
     posted = _posted_sales(ledger)
     sales = []
-    for device, entry in ledger.entries_of(Lane.MONEY, Kind.SALE):
+    for device, entry in ledger.reports.entries_of(Lane.MONEY, Kind.SALE):
         with suppress(PeerError):
             if device.serial == register.serial:
                 sale = decode_sale(entry.body)
@@ -87,18 +87,18 @@ def take_snapshot(ledger: VenueLedger, register: DeviceCertificate) -> RegisterS
                 discrepancy = sum(tender.amount_minor - posted[tender.reference] for tender in wristband_tenders)
                 sales.append(ReceivedSale(entry.log_id, sale, discrepancy))
     closed = set()
-    for device, entry in ledger.entries_of(Lane.CONTROL, Kind.END):
+    for device, entry in ledger.reports.entries_of(Lane.CONTROL, Kind.END):
         with suppress(PeerError):
             if device.serial == register.serial and (money := decode_end(entry.body).money) is not None:
                 closed.add(money.log_id)
-    shelves = tuple(shelf for shelf in ledger.stock() if same_device_name(shelf.bar, register.name))
+    shelves = tuple(shelf for shelf in ledger.reports.stock() if same_device_name(shelf.bar, register.name))
     return RegisterSnapshot(tuple(sorted(sales, key=lambda received: received.sale.number)), frozenset(closed), shelves)
 
 
 def _posted_sales(ledger: VenueLedger) -> Counter[bytes]:
     """Return the posted sale amounts by tap id."""
     amounts = Counter[bytes]()
-    for account in ledger.cards():
+    for account in ledger.reports.cards():
         taps = {transaction.entry_id: transaction.tap_id for transaction in account.facts}
         for posting in posted_amounts(account):
             if posting.account is Account.VENUE_SALES and posting.entry_id in taps:

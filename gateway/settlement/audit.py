@@ -57,7 +57,7 @@ def audit_ledger(original: VenueLedger) -> AuditResult:
     ):
         differences = _replay(original, rebuilt)
         before, after = (
-            ledger_report(ledger) | {"posted": ledger.posted_by_device()} for ledger in (original, rebuilt)
+            ledger_report(ledger) | {"posted": ledger.reports.posted_by_device()} for ledger in (original, rebuilt)
         )
         differences += [
             f"{name}: stored as {before[name]}, but recomputed as {after[name]}"
@@ -75,7 +75,7 @@ def _stock_from_entries(ledger: VenueLedger) -> list[tuple[object, ...]]:
     """Return the stock without online shop orders, which cannot be replayed from entries."""
     return [
         (stock.bar, stock.product, stock.delivered, [item for item in stock.line if isinstance(item[0], int)])
-        for stock in ledger.stock()
+        for stock in ledger.reports.stock()
     ]
 
 

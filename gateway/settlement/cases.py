@@ -25,4 +25,4 @@ def _read_cases(store: LedgerStore) -> Iterator[CaseSource]:
     with store.read() as ledger:
         if not ledger.is_up_to_date:
             raise LedgerOutdated(REBUILD_NEEDED)
-        yield ledger.cases()
+        yield ledger.reports.cases()

@@ -90,10 +90,10 @@ def _continue_from(file: CheckpointFile, directory: Path, root: VenueRoot) -> It
     except CheckpointUnusable:
         file.discard()
     with locate_ledger(directory, root).read() as ledger:
-        holdings = ledger.holdings(Tables(file))
+        holdings = ledger.reports.holdings(Tables(file))
         if (unfolded := holdings.count_unfolded()) is None:
             file.discard()
-            holdings, unfolded = ledger.holdings(Tables(file)), ledger.count_entries()
+            holdings, unfolded = ledger.reports.holdings(Tables(file)), ledger.count_entries()
         yield holdings, unfolded
 
 

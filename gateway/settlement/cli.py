@@ -185,7 +185,11 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
         with _locate(directory).read() as ledger:
             if not ledger.is_up_to_date:
                 raise LocalError(f"stock is not available: {REBUILD_NEEDED}")
-            stocks, incomplete_bars, finality = ledger.stock(), ledger.bars_behind(), ledger.finality()
+            stocks, incomplete_bars, finality = (
+                ledger.reports.stock(),
+                ledger.reports.bars_behind(),
+                ledger.reports.finality(),
+            )
         if as_json:
             echo(json.dumps({**stock_report(stocks, incomplete_bars), **finality.fields()}))
         else:

@@ -110,7 +110,7 @@ class FiscalAckStore:
                 return []
             ledger = VenueLedger(rows, self._root)
             view = FiscalAcknowledgementsView(ledger.root, ledger.revoked_serials().__contains__)
-            for _, entry in ledger.entries_of(Lane.CONTROL, Kind.FISCAL_MARK):
+            for _, entry in ledger.reports.entries_of(Lane.CONTROL, Kind.FISCAL_MARK):
                 view.fold(entry.body)
         newest = [view.newest(register) for register in sorted(view.registers())]
         return [ack for ack in newest if ack is not None]

@@ -73,7 +73,7 @@ def state_of(ledger: SqliteLedger) -> State:
     totals = ledger.totals()
     require(sum(totals.accounts.values()) == 0, "the books do not balance")
     ids = [heads.log_id for heads in ledger.heads()]
-    return (ledger.heads(), ledger.head_states(ids), totals, ledger.set_aside(99), ledger.conflicts(99))
+    return (ledger.heads(), ledger.head_states(ids), totals, ledger.reports.set_aside(99), ledger.reports.conflicts(99))
 
 
 def run_step(ledger: SqliteLedger, step: tuple[OfferedBatch, ...] | None) -> None:

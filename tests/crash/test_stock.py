@@ -41,7 +41,7 @@ def test_power_cut_preserves_shop_responses_and_counts_no_sale_twice(vfs: DiskVf
     ledger = SqliteLedger(path, VENUE.root, vfs=vfs.name)
     began = whole.operations
     work(ledger, told)
-    expected, end = ledger.stock(), whole.operations
+    expected, end = ledger.reports.stock(), whole.operations
     ledger.close()
     assert [(shelf.left, shelf.sold, shelf.ordered) for shelf in expected] == [(0, 3, 2)]
     heard = set()
@@ -60,6 +60,6 @@ def test_power_cut_preserves_shop_responses_and_counts_no_sale_twice(vfs: DiskVf
         work(ledger, again)
         assert answers == told[: len(answers)]
         assert again[1:] == told[1:], "the first one may have been given back already"
-        assert ledger.stock() == expected
+        assert ledger.reports.stock() == expected
         ledger.close()
     assert heard == set(range(len(told) + 1))

@@ -87,7 +87,7 @@ def _ledger(directory: Path) -> dict[str, Json]:
             "accounts": {account.name: amount for account, amount in totals.accounts.items() if amount},
             "entries": totals.entries,
             "verified": totals.verified,
-            "contested": [[log.log_id.hex(), log.from_seq] for log in ledger.contested_logs(99)],
-            "conflicts": [[conflict.card.hex(), conflict.at_risk_minor] for conflict in ledger.conflicts(99)],
-            "set aside": [[entry.log_id.hex(), entry.seq, entry.reason] for entry in ledger.set_aside(99)],
+            "contested": [[log.log_id.hex(), log.from_seq] for log in ledger.reports.contested_logs(99)],
+            "conflicts": [[conflict.card.hex(), conflict.at_risk_minor] for conflict in ledger.reports.conflicts(99)],
+            "set aside": [[entry.log_id.hex(), entry.seq, entry.reason] for entry in ledger.reports.set_aside(99)],
         }

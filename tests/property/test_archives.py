@@ -30,7 +30,7 @@ def test_archive_has_the_report_and_the_losses_of_its_ledger(ledgers, night):
             ledger.accept([OfferedBatch(*batch) for log in night.logs for batch in log.runs()])
             while work := ledger.next_unverified(1000):
                 ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
-            accounts, losses, finality = ledger.totals().accounts, ledger.losses(), ledger.finality()
+            accounts, losses, finality = ledger.totals().accounts, ledger.reports.losses(), ledger.reports.finality()
         with open_holdings(directory) as holdings:
             report = night_report(holdings, NOON_MS)
             write_archive(path, load_identity(directory), holdings, report, lambda _: (), allow_incomplete=True)

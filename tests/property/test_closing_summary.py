@@ -31,7 +31,7 @@ def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, tmp_path
         report = ledger_report(ledger)
     with ledgers.open(tmp_path, VENUE.root) as ledger:
         summary = closing_summary(ledger)
-        _, *rows = wristband_rows(ledger.wristband_balances(), summary.currency)
+        _, *rows = wristband_rows(ledger.reports.wristband_balances(), summary.currency)
         ledger.book_anew()
         assert ledger_report(ledger) == report
     assert not verify_ledger(tmp_path, VENUE.root).differences

@@ -33,8 +33,8 @@ def play(new_ledger, seed):
     logs = [*evening.logs, evening.office]
     with new_ledger(evening.venue.root) as ledger:
         ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
-        contested = [(log.log_id, log.from_seq) for log in ledger.contested_logs(100)]
-        accounts, takings = ledger.totals().accounts, ledger.takings()
+        contested = [(log.log_id, log.from_seq) for log in ledger.reports.contested_logs(100)]
+        accounts, takings = ledger.totals().accounts, ledger.reports.takings()
     settled = {log.log_id: (log, evening.rng.randint(0, log.head_seq), None) for log in evening.logs}
     logs.append(acknowledgements(evening.venue, *settled.values()))
     held = HeldLogs(evening.venue, logs, seed=seed, revocations=evening.revocations, contested=contested)

@@ -67,7 +67,7 @@ def ledger_of(books: LocalLedger) -> Counter[str]:
     accounts = books.totals().accounts
     missing_minor = 0
     for card in {posted.wristband for posted in posted_amounts(books)}:
-        known = books.card(card)
+        known = books.reports.card(card)
         if known.books.has_holes:
             missing_minor += max(0, -known.books.account.balance_minor)
     return Counter(

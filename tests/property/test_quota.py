@@ -93,7 +93,7 @@ def test_sales_inside_a_cutoff_are_booked_in_any_order(new_ledger, shapes, rando
     with new_ledger(VENUE.root) as ledger:
         for _ in range(2):  # Gateways retry refused logs.
             offer(ledger, *random.sample(logs, len(logs)))
-        assert [left for _, left in ledger.left_on_wristbands(99)] == [1350] * len(sales)
+        assert [left for _, left in ledger.reports.left_on_wristbands(99)] == [1350] * len(sales)
 
 
 @pytest.mark.full

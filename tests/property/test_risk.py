@@ -184,7 +184,7 @@ def test_device_and_ledger_show_the_same_amounts(new_ledger, events, expected):
     with new_ledger(VENUE.root) as ledger:
         ledger.accept(uploads(scene.logs))
         report, text = ledger_report(ledger), "\n".join(format_ledger(ledger, 0))
-        assert cases_document(ledger.cases(), find_cases(ledger.cases())) == document
+        assert cases_document(ledger.reports.cases(), find_cases(ledger.reports.cases())) == document
     assert total([report]) == total(report["conflicts"]) == expected
     rows = [cells[:4] for cells in section(text, "Double spends")]
     for case in replica.cases():

@@ -29,7 +29,7 @@ def ask(evening: Evening, ledger: VenueLedger) -> None:
         assert ledger.give_back(order) == ledger.give_back(order)
         return
     place = rng.choice(("Bar A", "Bar B")), "Beer"
-    shelf = next((one for one in ledger.stock() if (one.bar, one.product) == place), None)
+    shelf = next((one for one in ledger.reports.stock() if (one.bar, one.product) == place), None)
     if shelf is None:
         return  # The delivery has not arrived yet.
     wanted = ShopOrderRequest(f"order {rng.random()} {number}", *place, rng.randint(1, 2))
@@ -50,19 +50,23 @@ def test_stock_is_that_of_single_things_taken_one_by_one_in_whatever_order_sales
             ledger.accept([piece])
             if evening.rng.random() < 0.2:
                 ask(evening, ledger)
-            assert all(shelf.left >= 0 for shelf in ledger.stock())
+            assert all(shelf.left >= 0 for shelf in ledger.reports.stock())
         logs = evening.rng.sample(evening.logs, len(evening.logs))
         ledger.accept(offered(logs))
-        assert not ledger.bars_behind()
-        found = {(shelf.bar, shelf.product): (shelf.left, Counter(dict(shelf.oversold))) for shelf in ledger.stock()}
+        assert not ledger.reports.bars_behind()
+        found = {
+            (shelf.bar, shelf.product): (shelf.left, Counter(dict(shelf.oversold))) for shelf in ledger.reports.stock()
+        }
         expected = {}
         for (bar, product), delivered in evening.delivered.items():
             things = evening.things(bar, product)
             expected[bar, NAMES[product]] = max(0, delivered - len(things)), Counter(things[delivered:])
         assert found == expected
-        before = ledger.stock()
+        before = ledger.reports.stock()
         ledger.book_anew()
-        assert ledger.stock() == before, "what follows from entries is made anew, and the shop keeps what it took"
+        assert ledger.reports.stock() == before, (
+            "what follows from entries is made anew, and the shop keeps what it took"
+        )
 
 
 def test_the_evenings_have_in_them_what_makes_order_matter() -> None:
@@ -78,7 +82,7 @@ def test_register_knows_the_same_of_its_own_bar_as_long_as_the_shop_took_nothing
     evening = Evening(seed)
     with new_ledger(evening.venue.root) as ledger:
         ledger.accept(offered(evening.logs))
-        stock = ledger.stock()
+        stock = ledger.reports.stock()
     signed = [sale for bar in evening.bars if bar.name == "Bar A" for sale in bar.sales]
     delivered = Delivery(evening.delivered).places
     known = stock_levels_at("Bar A", delivered, [*signed, *signed[:2]])

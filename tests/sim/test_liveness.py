@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.accounting.ledger_reports import LedgerReports
 from mesh.core.kinds import Role
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.command.shrink import shrink
@@ -114,14 +114,14 @@ def test_offline_limits_that_do_not_renew_are_reported(monkeypatch):
 
 @pytest.mark.full
 def test_sale_posted_twice_is_reported(monkeypatch):
-    read_card = SqliteLedger.card
+    read_card = LedgerReports.card
 
-    def with_duplicates(ledger, card):
-        found = read_card(ledger, card)
+    def with_duplicates(reports, card):
+        found = read_card(reports, card)
         again = {(posting[::-1], account): amount for (posting, account), amount in found.books.lines.items()}
         return replace(found, books=replace(found.books, lines=found.books.lines | again))
 
-    monkeypatch.setattr(SqliteLedger, "card", with_duplicates)
+    monkeypatch.setattr(LedgerReports, "card", with_duplicates)
     assert "has not posted the new sale of bar forest 1 exactly once" in reported(play_small())
 
 

@@ -57,7 +57,9 @@ class Field:
         """Acknowledge the ledger's last sale, as the agent would."""
         root = load_identity(settlement).root
         with locate_ledger(settlement, root).read() as ledger:
-            sales = [(decode_sale(e.body).number, e, who) for who, e in ledger.entries_of(Lane.MONEY, Kind.SALE)]
+            sales = [
+                (decode_sale(e.body).number, e, who) for who, e in ledger.reports.entries_of(Lane.MONEY, Kind.SALE)
+            ]
         receipt, entry, author = max(sales, key=lambda sale: sale[0])
         log_id, at = entry.log_id, entry.time_ms
         mark = FiscalMark(author.serial, receipt, "fr-1", log_id, entry.seq, "record", "signed", FiscalState.LIVE, at)

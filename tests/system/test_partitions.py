@@ -121,7 +121,7 @@ def check_ledger(directory, uploader, services):
         ledger, stored = VenueLedger(rows, root), {order.id for order in rows.held(OrderRow)}
         confirmed = {order for service in services for order in service.confirmed}
         assert confirmed <= stored <= confirmed | {service.next_order for service in services}
-        assert [stock.left for stock in ledger.stock()] == [BEERS - len(stored)]
+        assert [stock.left for stock in ledger.reports.stock()] == [BEERS - len(stored)]
         assert uploader.epochs == {ledger.epoch.hex()}
         unconfirmed = uploader.log.head_seq - uploader.acknowledged_seq  # Of an upload that the end interrupted.
         assert ledger_report(ledger)["sales_minor"] / PRICE_MINOR in {uploader.sales, uploader.sales - unconfirmed}

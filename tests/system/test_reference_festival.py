@@ -160,7 +160,7 @@ class Evening:
         file = self.directory.device(DeviceName.SETTLEMENT) / DATABASE_FILE
         with closing(SqliteLedger(file, self.root, read_only=True)) as ledger:
             report = ledger_report(ledger)
-            histories = [ledger.card(bytes.fromhex(card)) for card in {sale["card"] for sale in self.sales}]
+            histories = [ledger.reports.card(bytes.fromhex(card)) for card in {sale["card"] for sale in self.sales}]
         assert report["taps"] == self.manifest.entries["TAP"] + len(self.sales)
         assert report["sales_minor"] == self.manifest.sales_minor + PRICE_MINOR * len(self.sales)
         assert len(report["conflicts"]) == SAMPLE_COUNTS[Sample.DOUBLE_SPENT] + 1

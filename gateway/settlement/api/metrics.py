@@ -110,7 +110,7 @@ class SettlementMetrics:
         return [
             ENTRIES.sample(ledger.count_entries()),
             UNVERIFIED.sample(ledger.count_unverified()),
-            DOUBLE_SPENDS.sample(ledger.count_double_spent(_DOUBLE_SPENDS_MAX)),
+            DOUBLE_SPENDS.sample(ledger.reports.count_double_spent(_DOUBLE_SPENDS_MAX)),
             *warning_samples([*ledger_alerts(ledger, self._certificate, balanced=True), *output_alerts()]),
             *contacts,
         ]

@@ -119,9 +119,9 @@ def warning_lines(
         if bar.runs_twice:
             yield f"TWO MACHINES RUN AS {bar.device.name}: stop the copy, and keep both directories"
     if config is not None:
-        yield from (describe_cap_violation(violation, config.currency) for violation in ledger.beyond_caps())
+        yield from (describe_cap_violation(violation, config.currency) for violation in ledger.reports.beyond_caps())
         yield from _reimbursement_warnings(reimbursements, config)
-    for device in ledger.named_devices(LISTED_MAX):
+    for device in ledger.reports.named_devices(LISTED_MAX):
         if device.alone > ACCUSATIONS_PER_READER_MAX:
             yield suspect_device_warning(device)
     for usage in ledger.quotas.limited():
@@ -155,14 +155,14 @@ def suspect_device_warning(device: ImplicatedDevice) -> str:
 
 def _trust_warnings(ledger: VenueLedger) -> Iterator[str]:
     """Yield one line per device and cause. The JSON report has the logs and positions."""
-    for name in sorted({log.author for log in ledger.contested_logs(LISTED_MAX)}):
+    for name in sorted({log.author for log in ledger.reports.contested_logs(LISTED_MAX)}):
         yield (
             f"Check {name}: its log has a fork or an invalid signature, so its taps after that point are in suspense. "
             "Stop any copy of the device, and keep its directory."
         )
-    for name in sorted({log.author for log in ledger.revoked_logs(LISTED_MAX)}):
+    for name in sorted({log.author for log in ledger.reports.revoked_logs(LISTED_MAX)}):
         yield f"{name} is revoked. Any taps after its cutoff are in suspense."
-    quarantined = Counter((entry.author, entry.reason) for entry in ledger.set_aside(ENTRY_SEQ_MAX))
+    quarantined = Counter((entry.author, entry.reason) for entry in ledger.reports.set_aside(ENTRY_SEQ_MAX))
     for (name, reason), number in quarantined.most_common(_ROWS_MAX):
         entries = "1 entry is" if number == 1 else f"{number:,} entries are"
         yield f"Check {name}: {entries} quarantined ({_QUARANTINE_TEXTS.get(reason) or describe_reason(reason)})."

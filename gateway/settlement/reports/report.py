@@ -24,7 +24,7 @@ LISTED_MAX: Final = 1000
 
 def ledger_report(ledger: VenueLedger) -> dict[str, object]:
     """Return totals, heads, takings and anomalies. Amounts are in minor units, with debits positive."""
-    totals, conflicts = ledger.totals(), ledger.conflicts(ENTRY_SEQ_MAX)
+    totals, conflicts = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX)
     return {
         **ledger_counts(totals),
         "epoch": ledger.epoch.hex(),
@@ -45,14 +45,16 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
         "up_to_date": ledger.is_up_to_date,
         **_takings_section(ledger),
         **_anomalies_section(ledger),
-        **_devices_section(ledger.overview()),
+        **_devices_section(ledger.reports.overview()),
     }
 
 
 def total_risk(ledger: VenueLedger, totals: LedgerTotals, conflicts: Iterable[PostedConflict]) -> Risk:
     """Return the event's amounts at risk and lost, given all its double spends."""
     balances_minor = {account.name.lower(): balance for account, balance in totals.accounts.items()}
-    return assess_event((conflict.at_risk_minor for conflict in conflicts), balances_minor, ledger.credited_top_ups())
+    return assess_event(
+        (conflict.at_risk_minor for conflict in conflicts), balances_minor, ledger.reports.credited_top_ups()
+    )
 
 
 def _devices_section(overview: LedgerOverview) -> dict[str, object]:
@@ -70,19 +72,19 @@ def _trust_section(ledger: VenueLedger) -> dict[str, object]:
     return {
         "named": [
             {"device": device.name, "serial": str(device.serial), "cards": device.cards, "alone": device.alone}
-            for device in ledger.named_devices(LISTED_MAX)
+            for device in ledger.reports.named_devices(LISTED_MAX)
         ],
         "contested": [
             {"log": log.log_id.hex(), "device": log.author, "from_seq": log.from_seq, "heads": log.heads}
-            for log in ledger.contested_logs(LISTED_MAX)
+            for log in ledger.reports.contested_logs(LISTED_MAX)
         ],
         "revoked": [
             {"log": log.log_id.hex(), "device": log.author, "number": log.number, "counted_to": log.counted_to}
-            for log in ledger.revoked_logs(LISTED_MAX)
+            for log in ledger.reports.revoked_logs(LISTED_MAX)
         ],
         "set_aside": [
             {"log": e.log_id.hex(), "device": e.author, "seq": e.seq, "entry": e.id.hex(), "reason": e.reason}
-            for e in ledger.set_aside(LISTED_MAX)
+            for e in ledger.reports.set_aside(LISTED_MAX)
         ],
         "over_quota": [
             {
@@ -97,7 +99,7 @@ def _trust_section(ledger: VenueLedger) -> dict[str, object]:
 
 
 def _takings_section(ledger: VenueLedger) -> dict[str, object]:
-    takings = ledger.takings()
+    takings = ledger.reports.takings()
     return {
         "currency": None if (config := ledger.document()) is None else config.currency.code,
         "sold": [
@@ -116,7 +118,7 @@ def _takings_section(ledger: VenueLedger) -> dict[str, object]:
         ],
         "left": [
             {"card": wristband.hex(), "wristband": wristband_number(wristband), "left_minor": left}
-            for wristband, left in ledger.left_on_wristbands(LISTED_MAX)
+            for wristband, left in ledger.reports.left_on_wristbands(LISTED_MAX)
         ],
         "cash": drawer_fields(takings),
     }
@@ -133,7 +135,7 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
                 "signed_minor": violation.signed_minor,
                 "cap_minor": violation.cap_minor,
             }
-            for violation in ledger.beyond_caps()
+            for violation in ledger.reports.beyond_caps()
         ],
         "losses": [
             {
@@ -145,9 +147,9 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
                 "wristband": wristband_number(loss.card),
                 "devices": list(loss.devices),
             }
-            for loss in ledger.losses()[:LISTED_MAX]
+            for loss in ledger.reports.losses()[:LISTED_MAX]
         ],
-        "missing": [asdict(taps) for taps in ledger.missing_taps(LISTED_MAX)],
+        "missing": [asdict(taps) for taps in ledger.reports.missing_taps(LISTED_MAX)],
         "borne": [
             {
                 "card": reimbursement.card.hex(),
@@ -159,11 +161,11 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
                 "bought_at": reimbursement.bar,
                 "bought_minor": reimbursement.bought_minor,
             }
-            for reimbursement in ledger.borne_by_venue(LISTED_MAX)
+            for reimbursement in ledger.reports.borne_by_venue(LISTED_MAX)
         ],
         "vouchers_used_twice": [
             {"number": voucher.number, "sales": [asdict(sale) for sale in voucher.sales]}
-            for voucher in ledger.vouchers_used_twice()
+            for voucher in ledger.reports.vouchers_used_twice()
         ],
     }
 

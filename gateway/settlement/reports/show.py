@@ -34,9 +34,9 @@ _NO_CONTACTS: Final[Mapping[int, int]] = MappingProxyType({})
 
 def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] = _NO_CONTACTS) -> Iterator[str]:
     """Yield the report's lines: totals and warnings first, then the details. `contacts` is from `read_contacts`."""
-    overview, config, takings = ledger.overview(), ledger.document(), ledger.takings()
-    totals, conflicts = ledger.totals(), ledger.conflicts(ENTRY_SEQ_MAX)
-    reimbursements = ledger.borne_by_venue(LISTED_MAX)
+    overview, config, takings = ledger.reports.overview(), ledger.document(), ledger.reports.takings()
+    totals, conflicts = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX)
+    reimbursements = ledger.reports.borne_by_venue(LISTED_MAX)
     money: MoneyFormat = str if config is None else partial(format_plain_amount, currency=config.currency)
     with_code: MoneyFormat = str if config is None else config.currency.format
     return join_sections(
@@ -44,17 +44,19 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
         _title_lines(config, totals),
         format_section("Summary", _summary_lines(totals, takings, total_risk(ledger, totals, conflicts), with_code)),
         format_section("Warnings", incidents.warning_lines(ledger, overview, config, reimbursements)),
-        format_section("Wristband money", _reconciliation_lines(totals, ledger.credited_top_ups(), money)),
+        format_section("Wristband money", _reconciliation_lines(totals, ledger.reports.credited_top_ups(), money)),
         format_section("Owed to each bar", _owed_lines(takings, money)),
         deposit_lines(takings, money),
         drawer_lines(takings, money),
-        adjustment_lines(takings, money, ledger.cashier_names()),
+        adjustment_lines(takings, money, ledger.reports.cashier_names()),
         format_section("Largest wristband balances", _balance_lines(ledger, money)),
         format_section("Double spends", incidents.case_lines(conflicts, money)),
-        format_section("Losses and amounts in suspense", incidents.loss_lines(ledger.losses(), money)),
+        format_section("Losses and amounts in suspense", incidents.loss_lines(ledger.reports.losses(), money)),
         format_section("Reimbursed by the venue", incidents.reimbursement_lines(reimbursements, money)),
-        format_section("Taps not synced", incidents.missing_tap_lines(ledger.missing_taps(LISTED_MAX), money)),
-        format_section("Vouchers used more than once", incidents.voucher_lines(ledger.vouchers_used_twice(), money)),
+        format_section("Taps not synced", incidents.missing_tap_lines(ledger.reports.missing_taps(LISTED_MAX), money)),
+        format_section(
+            "Vouchers used more than once", incidents.voucher_lines(ledger.reports.vouchers_used_twice(), money)
+        ),
         _device_lines(overview, now_ms, contacts),
         overview.finality.lines(),
     )
@@ -123,7 +125,7 @@ def _owed_lines(takings: TakingsReport, money: MoneyFormat) -> Iterator[str]:
 
 
 def _balance_lines(ledger: VenueLedger, money: MoneyFormat) -> Iterator[str]:
-    if largest := ledger.left_on_wristbands(_BALANCES_SHOWN):
+    if largest := ledger.reports.left_on_wristbands(_BALANCES_SHOWN):
         rows = [(wristband_number(wristband), money(balance_minor)) for wristband, balance_minor in largest]
         yield from format_table([("Wristband", "Balance"), *rows], "<>")
         yield "Note: 'tapmesh settlement takings --wristbands FILE' exports all balances."

@@ -87,11 +87,11 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         raise LocalError("the currency is unknown because no venue configuration has arrived: connect a gateway")
     if not ledger.is_up_to_date:
         raise LocalError(f"the summary is not available: {REBUILD_NEEDED}")
-    totals, takings = ledger.totals(scan=False), sum_takings(ledger.takings().hours.values())
-    risk, accounts = total_risk(ledger, totals, ledger.conflicts(ENTRY_SEQ_MAX)), totals.accounts
-    all_balances = ledger.wristband_balances()
+    totals, takings = ledger.totals(scan=False), sum_takings(ledger.reports.takings().hours.values())
+    risk, accounts = total_risk(ledger, totals, ledger.reports.conflicts(ENTRY_SEQ_MAX)), totals.accounts
+    all_balances = ledger.reports.wristband_balances()
     balances = [balance for balance in all_balances.values() if balance > 0]
-    untrusted_minor, missing = ledger.untrusted_top_ups(), ledger.missing_taps(LISTED_MAX)
+    untrusted_minor, missing = ledger.reports.untrusted_top_ups(), ledger.reports.missing_taps(LISTED_MAX)
     by_state = Counter[PayoutState]()
     for payout in ledger.payouts.all():
         by_state[payout.state] += payout.body.amount_minor
@@ -100,7 +100,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         config.currency,
         cash_top_ups_minor=takings.topped_up_minor - takings.card_top_ups_minor,
         card_top_ups_minor=takings.card_top_ups_minor,
-        credited_top_ups_minor=ledger.credited_top_ups(),
+        credited_top_ups_minor=ledger.reports.credited_top_ups(),
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=-accounts[Account.VENUE_SALES],
         cash_payouts_minor=takings.paid_out_minor,
@@ -117,7 +117,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         paid_before_reissue_minor=_paid_before_reissue(ledger, all_balances),
         unsynced_debits_minor=sum(one.spent_minor for one in missing),
         unsynced_credits_minor=sum(one.put_on_minor for one in missing),
-        finality=ledger.finality(),
+        finality=ledger.reports.finality(),
     )
 
 
@@ -125,7 +125,7 @@ def _paid_before_reissue(ledger: VenueLedger, balances: Mapping[bytes, int]) -> 
     """Such a reissue overdraws the old account. That is rare, so most summaries need not read every account."""
     if not any(balance < 0 and wristband in ledger.payouts for wristband, balance in balances.items()):
         return 0
-    return sum(ledger.paid_before_reissue(wristband) for wristband, balance in balances.items() if balance > 0)
+    return sum(ledger.reports.paid_before_reissue(wristband) for wristband, balance in balances.items() if balance > 0)
 
 
 def summary_fields(summary: ClosingSummary) -> dict[str, object]:

@@ -46,9 +46,9 @@ class _Source:
 
     @classmethod
     def of_ledger(cls, ledger: VenueLedger) -> _Source:
-        logs, takings = ledger.holdings(), partial(ledger.takings, takings_report.start_of_hour)
+        logs, takings = ledger.reports.holdings(), partial(ledger.reports.takings, takings_report.start_of_hour)
         logs.fold_closes()
-        return cls(logs, ledger.document(), ledger.cashier_names(), takings, ledger.wristband_balances)
+        return cls(logs, ledger.document(), ledger.reports.cashier_names(), takings, ledger.reports.wristband_balances)
 
     @classmethod
     def of_holdings(cls, holdings: Holdings) -> _Source:

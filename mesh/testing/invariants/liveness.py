@@ -108,7 +108,7 @@ class LivenessProbe:
 
     def _posted_sales(self, band_id: bytes) -> list[int]:
         ledger = self._world.settlement.ledger
-        lines = {} if ledger is None else ledger.card(band_id).books.lines
+        lines = {} if ledger is None else ledger.reports.card(band_id).books.lines
         return [-amount for (_, account), amount in lines.items() if account == Account.VENUE_SALES]
 
     def _note_money_heads(self, bar: SimDevice) -> None:

@@ -33,7 +33,7 @@ def close_evening(evening: Evening, remedy: Remedy | None) -> Iterator[Violation
             _appeal(evening, till, owner)
             yield from truth.check_guest(owner.guest, cap)
         yield from truth.check_loss(owner.guest, printed_exposure(venue.layout, max(1, in_use)), cap)
-    posted = venue.ledger.posted_by_device()
+    posted = venue.ledger.reports.posted_by_device()
     for station in venue.readers:
         sales, voids, refunds = (posted.get(f"{station.name} {kind}", 0) for kind in ("sale", "void", "refund"))
         yield from truth.check_bar(station.name, evening.guests, sales - voids - refunds)

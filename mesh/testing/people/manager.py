@@ -67,7 +67,7 @@ class Manager:
     def has_case(self, band: Wristband) -> bool:
         """Return True if `cases list` shows the wristband, both at the office and on the ledger."""
         card = self._counters.cards[band]
-        sources = self._cases(), self._venue.ledger.cases()
+        sources = self._cases(), self._venue.ledger.reports.cases()
         return all(any(case.card == card for case in find_cases(source)) for source in sources)
 
     def release_approvals(self, guest: Guest, band: Wristband) -> None:

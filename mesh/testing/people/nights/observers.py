@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def _ledger_holdings(site: Site) -> object:
-    holdings = site.ledger.holdings()
+    holdings = site.ledger.reports.holdings()
     holdings.fold_all()
     vars(holdings)["certificate"] = site.service.enrolled.certificate
     return holdings
@@ -54,7 +54,7 @@ class Observer:
 
     def check_finality(self) -> None:
         """Check the note that marks the other reports as provisional."""
-        finality = self._site.ledger.finality() if self._station is None else find_finality(self.holdings)
+        finality = self._site.ledger.reports.finality() if self._station is None else find_finality(self.holdings)
         if not finality.is_provisional:
             heard = self._diary.stored_sales(self._heard)
             night = max((sale.night or 1 for life, sale in heard if not life.is_revoked(self._heard)), default=1)

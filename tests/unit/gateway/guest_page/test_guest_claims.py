@@ -88,7 +88,9 @@ def test_claim_is_paid_returned_and_made_again(event, guest):
     assert "Claim received" in guest.claim(IBAN).text and "returned" not in guest.page.text
     first, second = event.claims()
     assert second.corrects is None
-    assert second.time_ms > event.ledger.card(first.wristband).books.account.payouts[0].time_ms, "despite the clocks"
+    assert second.time_ms > event.ledger.reports.card(first.wristband).books.account.payouts[0].time_ms, (
+        "despite the clocks"
+    )
     event.release(event.pay(second, 3700))
     assert "Transfer sent" in guest.sign_in().text and "not used" not in guest.page.text
 

@@ -129,7 +129,7 @@ def test_forks_do_not_crowd_out_the_branch_of_a_cutoff(ledger, tmp_path, length,
     forks = [forked(honest, 1, 2, b"%d" % number) for number in range(limits.BRANCHES_PER_LOG_MAX)]
     logs = [*forks, honest.fork(2), revocation((honest, 8)), honest]
     offer(ledger, *logs, length=length)
-    assert ledger.revoked_logs(1)[0].counted_to == 8
+    assert ledger.reports.revoked_logs(1)[0].counted_to == 8
     assert decode_heads(encode_heads(HeadsResponse(ledger.epoch, tuple(ledger.heads()))))
     assert audit(tmp_path, VENUE.root).differences == ()
     one, other = world.join(BAR), world.join(OTHER)

@@ -203,7 +203,7 @@ def test_check_requests_need_a_selling_role_and_are_bounded(office, monkeypatch)
     office.settle(office.till)
     assert office.verdict(office.check(office.band)) == (CheckVerdict.ALLOWED, 2000)
     assert office.verdict(office.check(other)) is None
-    reasons = [one.reason for one in office.ledger.set_aside(9)]
+    reasons = [one.reason for one in office.ledger.reports.set_aside(9)]
     assert len(reasons) == 2 and any(str(CHECKS_PER_LOG_MAX) in reason for reason in reasons)
 
 

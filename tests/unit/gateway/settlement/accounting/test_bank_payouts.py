@@ -37,9 +37,9 @@ def test_late_taps_are_posted_after_a_restart(tmp_path):
     def post():
         with closing(SqliteLedger(tmp_path / DATABASE_FILE, VENUE.root)) as ledger:
             ledger.accept(uploads(scene.logs))
-            summary, losses = closing_summary(ledger), [loss.reason for loss in ledger.losses()]
+            summary, losses = closing_summary(ledger), [loss.reason for loss in ledger.reports.losses()]
             assert summary.difference_minor == 0
-            return ledger.wristband_balances().get(scene.guest.card, 0), summary.bank_payouts_minor, losses
+            return ledger.reports.wristband_balances().get(scene.guest.card, 0), summary.bank_payouts_minor, losses
 
     assert post() == (0, 8000, [])
     scene.guest.sell(scene.bar_c, 700)
@@ -88,7 +88,7 @@ def test_payouts_that_an_earlier_version_only_stored_are_posted_by_the_rebuild(t
     with closing(apsw.Connection(str(path))) as database:
         database.execute("UPDATE rules SET number = ?", (POSTING_RULES_VERSION - 1,))
     with closing(SqliteLedger(path, VENUE.root, read_only=True)) as ledger:
-        assert scene.guest.card not in ledger.wristband_balances()
+        assert scene.guest.card not in ledger.reports.wristband_balances()
         with pytest.raises(LocalError, match="not available"):
             closing_summary(ledger)
     with closing(SqliteLedger(path, VENUE.root)) as ledger:

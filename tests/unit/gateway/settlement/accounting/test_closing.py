@@ -113,7 +113,7 @@ def test_last_activity_of_a_forked_log_is_independent_of_arrival_order(night, di
     for branch in [early, late][::direction]:
         branch.abort(bytes(16), b"")
         night.ledger.accept([OfferedBatch(*batch) for batch in branch.runs()])
-    assert [bar.heard_ms for bar in night.ledger.open_bars() if bar.device.name == "Bar 3"] == [latest_ms]
+    assert [bar.heard_ms for bar in night.ledger.reports.open_bars() if bar.device.name == "Bar 3"] == [latest_ms]
 
 
 def test_untrusted_and_quarantined_entries_are_reported_without_log_positions(night):
@@ -233,7 +233,7 @@ def test_reused_tap_id_does_not_misattribute_a_clone_purchase(night):
         band.tap(night.bars[0], Operation.SALE, 200, tap_id=clone_sale.tap_id)
         night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, clone_sale.tap_id, 400).encode())
     night.settle()
-    assert {(item.bar, item.bought_minor) for item in night.ledger.borne_by_venue(9)} == {("Bar 2", 400)}
+    assert {(item.bar, item.bought_minor) for item in night.ledger.reports.borne_by_venue(9)} == {("Bar 2", 400)}
 
 
 def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(night):
@@ -262,7 +262,7 @@ def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(nig
         "left_minor": 900,
     }
 
-    hours = night.ledger.takings(lambda time_ms: time_ms - time_ms % 3_600_000)
+    hours = night.ledger.reports.takings(lambda time_ms: time_ms - time_ms % 3_600_000)
     totals = {device.name: (item.sales, item.owed_minor, item.topped_up_minor) for device, item in hours.by_device()}
     assert totals == {"Bar 1": (2, 655, 0), "Bar 2": (2, 777, 0), "Till 1": (0, 0, 2000), "Till 2": (0, 0, 1000)}
     assert len({began_ms for _, began_ms in hours.hours}) == 2
@@ -301,7 +301,7 @@ def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night):
     bar.append(Kind.SALE, plan_refund(checkout, void.tap_id).with_payment(refund).sale_body(99))
     band.sell(bar, 200)  # an amount that was typed
     night.settle()
-    sold = night.ledger.takings().products
+    sold = night.ledger.reports.takings().products
     assert {name: (item.quantity, item.gross_minor) for name, item in sold.by_name.items()} == {
         "Beer": (3, 1050),
         "Fries": (0, 0),
@@ -330,14 +330,14 @@ def test_cash_and_card_payments_are_reported_by_bar_and_cashier(night):
         order = Order(b"", cashier, 0, 0, (open_amount_line(sum(tender.amount_minor for tender in tenders)),))
         bar.append(Kind.SALE, SaleBody(number, bytes([number]) * 16, order, tuple(tenders)).encode())
     night.settle()
-    report = night.ledger.takings()
+    report = night.ledger.reports.takings()
     totals = sum_takings(report.hours.values())
     assert (totals.owed_minor, totals.sales) == (300, 2), "the bar has the rest already"
     assert section(payment_lines(report, str), "Sales by other payment methods") == [
         ["Bar or till", "Cash", "Card", "Voucher"],
         ["Bar 1", "500", "450", "0"],
     ]
-    cashiers = section(cashier_lines(report, str, night.ledger.cashier_names()), "By cashier")
+    cashiers = section(cashier_lines(report, str, night.ledger.reports.cashier_names()), "By cashier")
     assert [(row[0], row[-1]) for row in cashiers[1:3]] == [("Not signed in, Bar 1", "450"), ("Anna, Bar 1", "800")]
 
 
@@ -363,7 +363,7 @@ def test_reused_voucher_is_reported_unless_refunded(night):
     ]
     [output] = ledger_report(night.ledger)["vouchers_used_twice"]
     assert sorted(sale["amount_minor"] for sale in output["sales"]) == [650, 1000]
-    report = night.ledger.takings()
+    report = night.ledger.reports.takings()
     assert sum_takings(report.hours.values()).by_method[PaymentMethod.VOUCHER] == 650 + 1000 + 500
 
 
@@ -375,7 +375,7 @@ def test_every_payment_method_appears_in_the_takings(night, method):
     tender = Tender(method, 450, band.sell(bar, 450).tap_id if is_tap else b"")
     bar.append(Kind.SALE, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(450),)), (tender,)).encode())
     night.settle()
-    report = night.ledger.takings()
+    report = night.ledger.reports.takings()
     header, *rows = takings_rows(report, euro, str)
     (row,) = [row for row in rows if row[0] == "Bar 1"]
     columns = [heading for heading, cell in zip(header, row, strict=True) if cell == "4.50"]

@@ -141,9 +141,16 @@ def test_wristband_cloned_at_two_bars_pays_both_and_is_listed(site):
     clone.sell(site.bar_b, 650)
     site.settle(site.till, site.bar_a, site.bar_b)
     assert site.accounts == {Account.TOP_UP_CASH: 2000, Account.VENUE_SALES: -1300, Account.CARD_LIABILITY: -700}
-    (conflict,) = site.store.conflicts(10)
+    (conflict,) = site.store.reports.conflicts(10)
     assert conflict.at_risk_minor == 650
     assert {tap.author for tap in conflict.taps} == {"bar A", "bar B"}
+
+
+def test_reports_keep_their_released_place_on_the_sqlite_ledger(site):
+    site.settle(site.till)
+    assert site.store.wristband_balances() == {site.band.card: 2000}
+    with pytest.raises(AttributeError, match="'SqliteLedger' object has no attribute 'balances'"):
+        site.store.balances()
 
 
 def test_clone_overdraft_is_a_loss(site):
@@ -169,7 +176,7 @@ def test_same_tap_signed_twice_after_a_restart_is_one_debit(site):
     restarted.append(Kind.TAP, tap.encode())
     site.settle(site.till, site.bar_a, restarted)
     assert site.accounts[Account.VENUE_SALES] == -650
-    assert site.store.conflicts(10) == []
+    assert site.store.reports.conflicts(10) == []
 
 
 def test_abort_after_a_commit_reverses_the_sale(site):
@@ -225,7 +232,7 @@ def test_poison_entry_is_quarantined_and_blocks_nothing(site):
     _, outcome = site.settle(site.till, site.bar_a)
     assert (outcome.stored, outcome.set_aside) == (5, 2)
     assert site.accounts[Account.VENUE_SALES] == -650
-    assert [(entry.author, entry.seq) for entry in site.store.set_aside(10)] == [("bar A", 1), ("bar A", 2)]
+    assert [(entry.author, entry.seq) for entry in site.store.reports.set_aside(10)] == [("bar A", 1), ("bar A", 2)]
     (state,) = site.store.head_states([site.bar_a.log_id])
     assert state.set_aside == (site.bar_a.ids[1], site.bar_a.ids[2])
     assert state.sum_minor == 650
@@ -236,7 +243,7 @@ def test_operation_without_its_role_is_quarantined(site):
     Wristband(site.venue, 2).sell(site.till, 100)
     site.settle(site.till, site.bar_a)
     assert site.accounts == {Account.TOP_UP_CASH: 2000, Account.CARD_LIABILITY: -2000}
-    assert {entry.author for entry in site.store.set_aside(10)} == {"bar A", "till"}
+    assert {entry.author for entry in site.store.reports.set_aside(10)} == {"bar A", "till"}
 
 
 @pytest.mark.proves("B2")
@@ -255,7 +262,7 @@ def test_forked_reader_keeps_its_bar_paid_and_debits_no_card_from_the_fork_on(si
         Account.SUSPENSE: 950,
         Account.CARD_LIABILITY: -6900,
     }
-    (untrusted,) = site.store.contested_logs(10)
+    (untrusted,) = site.store.reports.contested_logs(10)
     assert (untrusted.author, untrusted.from_seq, untrusted.heads) == ("bar A", 2, 2)
     states = site.store.head_states([site.bar_a.log_id])
     assert {(state.head.id, state.count, state.sum_minor) for state in states} == {
@@ -273,7 +280,7 @@ def test_excess_branch_is_refused_but_makes_its_log_untrusted(site):
         branch.append(998, bytes([number]))
     outcomes = site.settle(site.till, site.bar_a, *branches)
     assert [outcome.code for outcome in outcomes[-2:]] == [BatchStatus.ACCEPTED, BatchStatus.REFUSED]
-    (untrusted,) = site.store.contested_logs(10)
+    (untrusted,) = site.store.reports.contested_logs(10)
     assert (untrusted.from_seq, untrusted.heads) == (31 - len(branches) + 1, BRANCHES_PER_LOG_MAX)
     site.verify_signatures()
     assert audit(site.directory, site.venue.root).differences == ()
@@ -290,11 +297,11 @@ def test_early_fork_proof_applies_to_its_log_after_a_restart(site):
     witness.append(Kind.FORK_PROOF, proof.body)
     witness.append(Kind.FORK_PROOF, b"of nothing")
     site.settle(site.till, witness)
-    assert site.store.contested_logs(10) == []
+    assert site.store.reports.contested_logs(10) == []
     site.reopen()
     site.settle(site.bar_a)
     assert (site.accounts[Account.VENUE_SALES], site.accounts[Account.SUSPENSE]) == (-350, 250)
-    assert [entry.reason.split(":")[0] for entry in site.store.set_aside(10)] == ["its body is no FORK_PROOF"]
+    assert [entry.reason.split(":")[0] for entry in site.store.reports.set_aside(10)] == ["its body is no FORK_PROOF"]
 
 
 @pytest.mark.parametrize("lane", [Lane.CONTROL, Lane.TELEMETRY])
@@ -305,7 +312,7 @@ def test_tap_and_abort_outside_the_money_lane_are_quarantined(site, lane):
     elsewhere.abort(sale.tap_id, sale.written)
     site.settle(site.till, site.bar_a, elsewhere)
     assert site.accounts[Account.VENUE_SALES] == -300
-    reasons = [entry.reason for entry in site.store.set_aside(10)]
+    reasons = [entry.reason for entry in site.store.reports.set_aside(10)]
     assert reasons == [f"a {kind} in the {lane.name.lower()} lane counts for nothing" for kind in ("TAP", "ABORT")]
     (state,) = site.store.head_states([elsewhere.log_id])
     assert state.sum_minor == 0
@@ -402,9 +409,9 @@ def test_reopened_ledger_is_unchanged_and_passes_the_audit(site):
     fork.append(999, b"")
     site.settle(site.till, site.bar_a, site.bar_b, fork)
     site.verify_signatures()
-    before = (site.store.epoch, site.accounts, site.store.changes(0, 100), site.store.conflicts(10))
+    before = (site.store.epoch, site.accounts, site.store.changes(0, 100), site.store.reports.conflicts(10))
     site.reopen()
-    assert before == (site.store.epoch, site.accounts, site.store.changes(0, 100), site.store.conflicts(10))
+    assert before == (site.store.epoch, site.accounts, site.store.changes(0, 100), site.store.reports.conflicts(10))
     outcome = audit(site.directory, site.venue.root)
     assert (outcome.entries, outcome.differences) == (7, ())
 

@@ -135,7 +135,7 @@ def test_refund_in_the_ledger_belongs_to_its_own_hour(office):
     bar.log.abort(tap.tap_id, tap.written)
     bar.sell([line(-800)], by_tap(tap, -1), refunds=sale)
     office.settle()
-    hours = office.ledger.takings(lambda time_ms: time_ms // 3_600_000).by_hour()
+    hours = office.ledger.reports.takings(lambda time_ms: time_ms // 3_600_000).by_hour()
     assert [(takings.sold_minor, takings.refunded_minor) for _, takings in hours] == [(800, 0), (0, 800)]
 
 
@@ -162,11 +162,13 @@ def test_amount_owed_equals_the_ledger_whatever_the_register_signed(office, monk
     if not is_current:
         with closing(apsw.Connection(str(office.directory / "settlement.db"))) as db:
             db.execute("DELETE FROM rules; DELETE FROM set_aside; DELETE FROM sums")
-    takings = office.ledger.takings()
+    takings = office.ledger.reports.takings()
     assert {sales.name: sales.owed_minor for sales in takings.sold_by_device()} == {"Bar": 200, "Forked": 5600}
     assert sum(total.gross_minor for total in takings.products.by_name.values()) == 5800
     assert takings.products.by_name["taps that are not posted"].gross_minor == -150
-    assert office.ledger.wristband_balances() == {band.card: office.ledger.card(band.card).books.account.balance_minor}
+    assert office.ledger.reports.wristband_balances() == {
+        band.card: office.ledger.reports.card(band.card).books.account.balance_minor
+    }
     if is_current:
         assert office.ledger.totals().accounts[Account.VENUE_SALES] == -5800
 

@@ -102,9 +102,9 @@ def operate(ledgers, directory, evening, counts):
             "rebuild": ledger.book_anew,
             "status": partial(status_report, ledger, "service"),
             "show": partial(ledger_report, ledger),
-            "takings": ledger.takings,
-            "cases": lambda: find_cases(ledger.cases()),
-            "night": lambda: ledger.holdings().fold_all(),
+            "takings": ledger.reports.takings,
+            "cases": lambda: find_cases(ledger.reports.cases()),
+            "night": lambda: ledger.reports.holdings().fold_all(),
             "verify": partial(audit_ledger, ledger),
         }
         for name, operation in operations.items():
@@ -126,5 +126,5 @@ def test_stock_of_all_products_is_read_together(database_address, counts):
     with PostgresLedgers(database_address).new(evening.venue.root) as ledger:
         ledger.accept(offered(evening.logs))
         with counts.of("stock"):
-            assert len(ledger.stock()) > STATEMENTS_MAX["stock"]
+            assert len(ledger.reports.stock()) > STATEMENTS_MAX["stock"]
     assert counts["stock"] <= STATEMENTS_MAX["stock"]

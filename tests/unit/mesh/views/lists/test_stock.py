@@ -141,7 +141,7 @@ def test_last_item_sold_at_the_bar_and_online_is_oversold(ledger: SqliteLedger) 
     assert ledger.order(ShopOrderRequest("web-7", "Bar A", "Beer", 1)).still == 0
     bar.sell({1: 1})
     ledger.accept(offered(bar.logs))
-    (shelf,) = ledger.stock()
+    (shelf,) = ledger.reports.stock()
     assert (shelf.left, shelf.oversold) == (0, [("web-7", 1)])
     assert next(stock_lines([shelf], [])) == "Oversold at Bar A: 1 x Beer (online order web-7)"
     assert stock_report([shelf], [])["stock"] == [
@@ -166,7 +166,7 @@ def test_overselling_report_lists_the_last_receipts(ledger: SqliteLedger) -> Non
         bar.sell({1: 1})
     ledger.accept(offered(bar.logs))
     message = "Oversold at Bar A: 7 x Beer (2 earlier ones, receipt 4, receipt 5, receipt 6, receipt 7, receipt 8)"
-    assert next(stock_lines(ledger.stock(), [])) == message
+    assert next(stock_lines(ledger.reports.stock(), [])) == message
 
 
 def test_missing_earlier_receipts_are_reported_and_sort_first_on_arrival(ledger: SqliteLedger) -> None:
@@ -175,12 +175,12 @@ def test_missing_earlier_receipts_are_reported_and_sort_first_on_arrival(ledger:
     bar.restart()
     bar.sell({1: 1})
     ledger.accept(offered(bar.logs[1:]))
-    assert ledger.bars_behind() == ["Bar A"]
-    assert "Bar A may have sold more" in next(stock_lines(ledger.stock(), ["Bar A"]))
-    assert [shelf.oversold for shelf in ledger.stock()] == [[]]
+    assert ledger.reports.bars_behind() == ["Bar A"]
+    assert "Bar A may have sold more" in next(stock_lines(ledger.reports.stock(), ["Bar A"]))
+    assert [shelf.oversold for shelf in ledger.reports.stock()] == [[]]
     ledger.accept(offered(bar.logs[:1]))
-    assert ledger.bars_behind() == []
-    assert [shelf.oversold for shelf in ledger.stock()] == [[(2, 1)]]
+    assert ledger.reports.bars_behind() == []
+    assert [shelf.oversold for shelf in ledger.reports.stock()] == [[(2, 1)]]
 
 
 def test_deposit_items_leave_the_stock_and_come_back(ledger: SqliteLedger) -> None:
@@ -194,7 +194,7 @@ def test_deposit_items_leave_the_stock_and_come_back(ledger: SqliteLedger) -> No
         bar.sales.append(SaleBody(number, bytes([number]) * 16, order, (), about))
         bar.logs[0].append(Kind.SALE, bar.sales[-1].encode())
         ledger.accept(offered(bar.logs))
-        (shelf,), level = ledger.stock(), stock_levels_at("Bar A", {("bar a", 1): 5}, bar.sales)[1]
+        (shelf,), level = ledger.reports.stock(), stock_levels_at("Bar A", {("bar a", 1): 5}, bar.sales)[1]
         assert (shelf.left, sum(shelf.lacked)) == (level.left, level.oversold), "the office and the keys agree"
         return level.left, level.oversold
 
@@ -236,7 +236,7 @@ def test_shop_orders_are_idempotent(ledger: SqliteLedger) -> None:
         ledger.order(ShopOrderRequest("web-2", "Bar A", "beer", 2))
     ledger.give_back("web-2")
     ledger.give_back("web-3")
-    assert ledger.stock()[0].left == 2
+    assert ledger.reports.stock()[0].left == 2
     office = Office(VENUE, "Bob")
     office.deliver({("Bar A", 1): 50})
     ledger.accept(offered([office.log]))
@@ -248,7 +248,7 @@ def test_cancellation_may_arrive_before_its_order(ledger: SqliteLedger) -> None:
     stocked(ledger, beers=2)
     ledger.give_back("web-1")
     assert ledger.order(ShopOrderRequest("web-1", "Bar A", "Beer", 1)).state == ShopOrderState.GIVEN_BACK
-    assert ledger.stock()[0].left == 2
+    assert ledger.reports.stock()[0].left == 2
 
 
 def test_shop_is_refused_with_a_reason_once_there_are_too_many_orders(
@@ -275,7 +275,7 @@ def test_duplicate_nonce_is_resolved_deterministically(
     for one, logs in zip(ledgers, (bar.logs, bar.logs, bar.logs[::-1]), strict=True):
         for log in logs:
             one.accept(offered([log]))
-        assert one.stock()[0].line == ((1, 2),)
+        assert one.reports.stock()[0].line == ((1, 2),)
 
 
 def test_invalid_sale_is_quarantined_and_uses_no_stock(ledger: SqliteLedger) -> None:
@@ -283,8 +283,8 @@ def test_invalid_sale_is_quarantined_and_uses_no_stock(ledger: SqliteLedger) -> 
     sale = bar.sell({1: 2})
     bar.logs[0].append(Kind.SALE, replace(sale, nonce=bytes(16), tenders=()).encode())
     ledger.accept(offered(bar.logs))
-    assert [one.reason for one in ledger.set_aside(9)] == ["its lines come to 200 and its tenders to 0"]
-    assert ledger.stock()[0].left == 7
+    assert [one.reason for one in ledger.reports.set_aside(9)] == ["its lines come to 200 and its tenders to 0"]
+    assert ledger.reports.stock()[0].left == 7
 
 
 @pytest.mark.parametrize("version", [2, STOCK_RULES_VERSION - 1])
@@ -294,15 +294,15 @@ def test_upgrade_rebuilds_the_stock(tmp_path: Path, version: int) -> None:
         bar = stocked(ledger, beers=3)
         bar.sell({1: 2})
         ledger.accept(offered(bar.logs))
-        before = ledger.stock()
+        before = ledger.reports.stock()
     with closing(apsw.Connection(str(path))) as database:
         database.execute("DROP TABLE taken; DROP TABLE shop_order; UPDATE rules SET number = ?", (version,))
     with closing(SqliteLedger(path, VENUE.root, read_only=True)) as ledger:
         assert (ledger.needs_rebuild, ledger.is_up_to_date) == (True, version > 2)
-        assert ledger.stock() == before
+        assert ledger.reports.stock() == before
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
         assert not ledger.needs_rebuild
-        assert ledger.stock() == before
+        assert ledger.reports.stock() == before
         assert before[0].left == 1
 
 

@@ -73,8 +73,8 @@ def test_ledger_reports_a_repeated_sole_witness(tmp_path: Path) -> None:
         forged.sell(liar, 900)
     ledger = SqliteLedger(tmp_path / "ledger.db", VENUE.root)
     ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
-    named, report = ledger.named_devices(100), ledger_report(ledger)
-    assert ledger.named_devices(3)[0].cards == 3
+    named, report = ledger.reports.named_devices(100), ledger_report(ledger)
+    assert ledger.reports.named_devices(3)[0].cards == 3
     ledger.close()
     assert [(device.name, device.cards, device.alone) for device in named] == [("liar", 9, 9), ("bar", 9, 1)]
     assert report["named"] == [

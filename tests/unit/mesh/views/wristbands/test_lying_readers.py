@@ -183,7 +183,7 @@ def test_new_rules_apply_retroactively_in_the_ledger(tmp_path: Path) -> None:
     assert accounts() == {**paid, Account.CARD_LIABILITY: -3450}
     office.append(Kind.VENUE_CHANGE, make_change([first], office.log_id, ConfigEdit(rules=RULES_LATEST)))
     assert accounts() == {**paid, Account.CARD_LIABILITY: -4350, Account.SUSPENSE: 900}
-    assert ledger.conflicts(1) == []
+    assert ledger.reports.conflicts(1) == []
     ledger.close()
 
 
