@@ -185,6 +185,12 @@ ROWS: Final = (
         reason="only benchmarks and simulators drive the office's front ends",
     ),
     Row(
+        ("gateway.office",),
+        never=("click", "gateway.office.commands", "gateway.office.cli", "mesh.commands", "mesh.cli"),
+        except_for=("gateway.office.commands", "gateway.office.cli"),
+        reason="pages call the office's operations, never its commands",
+    ),
+    Row(
         ("mesh.office", "mesh.formatting"),
         never=("click", "mesh.commands", "mesh.cli", "mesh.testing", "mesh.bench", "mesh.demo"),
         reason="the office's operations serve the commands and the pages alike",
@@ -369,6 +375,13 @@ def test_node_network_and_stores_import_no_payment_code():
 
 
 @pytest.mark.full
+def test_office_pages_reach_no_command_through_other_modules():
+    importers = reachable_from(("gateway.office.pages", "gateway.office.server"))
+    commands = ("gateway.office.commands", "mesh.commands")
+    assert {module: importer for module, importer in importers.items() if covered(commands, module)} == {}
+
+
+@pytest.mark.full
 def test_payment_code_is_found_behind_other_modules():
     assert "mesh.core.currency" in reachable_from(("mesh.office.manager",))
 
@@ -401,6 +414,9 @@ def test_every_package_is_looked_at() -> None:
         ("mesh.device.own_logs", "import time"),
         ("mesh.shell.node", "from mesh.courier import bundle"),
         ("mesh.shell.node", "import gateway.office.commands.venue"),
+        ("gateway.office.pages.lists", "from gateway.office.commands.stock import deliver"),
+        ("gateway.office.text.keys", "from mesh.commands.output import echo"),
+        ("mesh.office.lists", "import click"),
         ("mesh.cli", "from reader.cli import reader"),
         ("mesh.shell.devices.device", "from mesh.testing import world"),
         ("mesh.demo.cli", "import gateway.settlement"),
