@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from gateway.settlement.reports.takings_report import format_local_hour
+from mesh.formatting.labels import format_local_minute
 
 _HOUR_MS: Final = 3_600_000
 _GAP_COLUMNS_MAX: Final = 3
@@ -52,7 +52,7 @@ def chart_by_hour(amounts: Sequence[tuple[int, int]]) -> ColumnChart:
 
     columns, labelled_day, next_day_slot = [], "", 0.0
     for slot, (start_ms, amount_minor) in zip(slots, amounts, strict=True):
-        title = format_local_hour(start_ms)
+        title = format_local_minute(start_ms)
         day, _, hour = title.partition(" ")
         if has_day_label := day != labelled_day and slot >= next_day_slot:
             labelled_day, next_day_slot = day, slot + count / _DAY_LABELS_MAX

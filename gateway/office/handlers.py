@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
@@ -15,7 +14,7 @@ from gateway.office.office import Office
 from gateway.office.progress import Progress
 from gateway.office.replica import Replica
 from mesh.errors import LocalError
-from mesh.formatting.labels import format_time
+from mesh.formatting.labels import format_local_minute
 from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.messages import capitalise, with_full_stop
 from mesh.spreadsheets.workbook import is_workbook
@@ -158,7 +157,7 @@ def render(office: Office, template: str, context: Mapping[str, object]) -> str:
     shared = {
         "config": config,
         "money": None if config is None else config.currency.format,
-        "clock": partial(format_time, pattern="%Y-%m-%d %H:%M", zone=None),
+        "clock": format_local_minute,
         "with_buttons": with_buttons,
         "sentence": lambda text: capitalise(text if text.endswith("?") else with_full_stop(text)),
     }

@@ -15,7 +15,7 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.night import NIGHT_ENDERS
-from mesh.formatting.labels import format_time
+from mesh.formatting.labels import format_local_minute
 from mesh.formatting.night import night_lines
 from mesh.shell.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
@@ -154,7 +154,7 @@ def verify(file: Path, root_file: Path, as_json: bool) -> None:
         summary = {"signer": signer.name, "serial": str(signer.serial), "missing": list(missing_lines(report))}
         print_json({**asdict(checked), **summary, "is_complete": report.is_complete})
         return
-    when = format_time(report.unix_ms, "%Y-%m-%d %H:%M", zone=None)
+    when = format_local_minute(report.unix_ms)
     echo(f"{file} is valid: {_contents(checked)}, signed by {signer.name} ({signer.fingerprint}) on {when}.")
     echo_lines(() if report.is_complete else _missing_section(report))
     echo_lines(_untrusted_lines(checked))

@@ -21,7 +21,7 @@ from mesh.core.kinds import Role
 from mesh.core.text import display_width
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
-from mesh.formatting.labels import format_time
+from mesh.formatting.labels import format_local_minute, format_time
 from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.register_logs import read_journals
@@ -209,10 +209,10 @@ def _shift_table(days: Sequence[ReportedDay], currency: Currency) -> list[str]:
 
 def _shift_cells(daily: ReportedDay) -> tuple[str, str]:
     if daily.signed is None:
-        return "Open", f"since {_format_minute(daily.day.opened_ms)}" if daily.day.opened_ms else ""
+        return "Open", f"since {format_local_minute(daily.day.opened_ms)}" if daily.day.opened_ms else ""
     if daily.is_part:
         return f"Z {daily.day.z} (part)", ""
-    return f"Z {daily.day.z}", f"until {_format_minute(daily.day.closed_ms)}"
+    return f"Z {daily.day.z}", f"until {format_local_minute(daily.day.closed_ms)}"
 
 
 def _without_receipt_table(days: Sequence[ReportedDay], currency: Currency) -> list[str]:
@@ -261,11 +261,7 @@ def _rate_label(group: SalesGroup) -> str:
 
 def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:
     register, name_of = journal.register, partial(cashier_label, logs.cashiers)
-    return z_report.ReportHeading(register.name, _format_minute, name_of, register.receipt_id, journal.carried)
-
-
-def _format_minute(time_ms: int) -> str:
-    return format_time(time_ms, "%Y-%m-%d %H:%M", zone=None)
+    return z_report.ReportHeading(register.name, format_local_minute, name_of, register.receipt_id, journal.carried)
 
 
 def _format_hour(time_ms: int) -> str:

@@ -15,7 +15,7 @@ from mesh.commands.inspection import resolve_device_directory
 from mesh.commands.output import exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
-from mesh.formatting.labels import format_time
+from mesh.formatting.labels import format_local_minute
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.service.night import open_holdings
 from mesh.views.night.holdings import Holdings
@@ -117,7 +117,7 @@ def open_verified_archive(request: ReportRequest) -> Iterator[OpenArchive]:
     with ExitStack() as stack:
         with progress_bar("verifying") as on_progress:
             archive = stack.enter_context(open_archive(path, root, on_progress))
-        when = format_time(archive.manifest.unix_ms, "%Y-%m-%d %H:%M", zone=None)
+        when = format_local_minute(archive.manifest.unix_ms)
         click.echo(f"Note: {path} was archived by {archive.checked.signer.name} on {when}.", err=True)
         if root_file is None:
             click.echo(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, TypeVar
 
 from mesh.entries.clocks import OFFSET_S_MAX, ClockOffset
 from mesh.limits import CLOCK_READINGS_MAX
@@ -12,6 +12,7 @@ TOLERANCE_S: Final = 8
 """Signs of life allow for a smaller difference, which may also be just the delay of a busy device."""
 _PHONES_MAX: Final = 4
 """Phones choose their own ids, so they must not displace the devices."""
+_Value = TypeVar("_Value")
 
 
 class ClockReadings:
@@ -27,10 +28,10 @@ class ClockReadings:
 
     def on_device(self, party: bytes, time_ms: int, now_s: float) -> None:
         """Note the clock of the peer with this key id, or of the ledger."""
-        _put_newest(self._devices, party, (time_ms, now_s), CLOCK_READINGS_MAX - _PHONES_MAX)
+        put_newest(self._devices, party, (time_ms, now_s), CLOCK_READINGS_MAX - _PHONES_MAX)
 
     def on_phone(self, phone: bytes, time_ms: int, now_s: float) -> None:
-        _put_newest(self._phones, phone, (time_ms, now_s), _PHONES_MAX)
+        put_newest(self._phones, phone, (time_ms, now_s), _PHONES_MAX)
 
     def offsets(self, unix_ms: int, now_s: float) -> tuple[ClockOffset, ...]:
         offsets = []
@@ -47,10 +48,9 @@ def has_moved(published: Iterable[ClockOffset], current: Iterable[ClockOffset]) 
     return any(abs(offset.offset_s - before.get(offset.party, 0)) >= TOLERANCE_S for offset in current)
 
 
-def _put_newest(
-    readings: dict[bytes, tuple[int, float]], party: bytes, reading: tuple[int, float], size_max: int
-) -> None:
-    readings.pop(party, None)
-    readings[party] = reading
-    if len(readings) > size_max:
-        del readings[next(iter(readings))]
+def put_newest(by_party: dict[bytes, _Value], party: bytes, value: _Value, size_max: int) -> None:
+    """Store a value as the newest, and drop the oldest if there are more than `size_max`."""
+    by_party.pop(party, None)
+    by_party[party] = value
+    if len(by_party) > size_max:
+        del by_party[next(iter(by_party))]

@@ -12,7 +12,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
-from mesh.device.clock_readings import ClockReadings
+from mesh.device.clock_readings import ClockReadings, put_newest
 from mesh.entries.heartbeat import ContactType, PastContact
 from mesh.entries.wristband_record import key_id
 from mesh.limits import HEARTBEAT_CONTACTS_MAX
@@ -51,10 +51,10 @@ class Neighbours:
         self._in_sync.pop(peer.serial, None)
         is_lost = has_failed and _is_stationary(peer) and _is_stationary(self._own)
         contact = ContactType.LOST if is_lost else ContactType.LEFT, now_s
-        _put_newest(self._links, key_id(peer.log_key), contact, HEARTBEAT_CONTACTS_MAX - _PHONES_MAX)
+        put_newest(self._links, key_id(peer.log_key), contact, HEARTBEAT_CONTACTS_MAX - _PHONES_MAX)
 
     def on_phone(self, phone: bytes, now_s: float) -> None:
-        _put_newest(self._phones, phone, (ContactType.PHONE, now_s), _PHONES_MAX)
+        put_newest(self._phones, phone, (ContactType.PHONE, now_s), _PHONES_MAX)
         self.has_had_contact = True
 
     def on_entry(self, author: int, time_ms: int, unix_ms: int, now_s: float) -> None:
@@ -98,12 +98,3 @@ class Neighbours:
 
 def _is_stationary(device: DeviceCertificate) -> bool:
     return Role.COURIER not in device.roles and bool(device.roles & {*SELLING, Role.GATEWAY})
-
-
-def _put_newest(
-    contacts: dict[bytes, tuple[ContactType, float]], party: bytes, contact: tuple[ContactType, float], size_max: int
-) -> None:
-    contacts.pop(party, None)
-    contacts[party] = contact
-    if len(contacts) > size_max:
-        del contacts[next(iter(contacts))]

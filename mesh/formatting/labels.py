@@ -23,6 +23,10 @@ def operation_label(operation: Operation, *, is_void: bool = False) -> str:
     return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
 
 
+def format_local_minute(time_ms: int) -> str:
+    return format_time(time_ms, "%Y-%m-%d %H:%M", zone=None)
+
+
 def money_format(currency: Currency | None) -> Callable[[int], str]:
     """Return the formatter for amounts. It uses minor units while the venue's currency is unknown."""
     return (lambda minor: f"{minor} minor units") if currency is None else currency.format

@@ -38,7 +38,7 @@ def plan_refund(
         cashier: The cashier who makes the refund.
         begun_ms: The Unix time at which the refund was entered.
     """
-    negated = tuple(map(_negate, sale.content.lines if lines is None else lines))
+    negated = tuple(map(negate_line, sale.content.lines if lines is None else lines))
     content = replace(sale.content, cashier=cashier, begun_ms=begun_ms, lines=negated)
     refund = CheckoutOrder(nonce, content, sale.nonce, summary or sale.summary)
     allocate = _propose_repayment if refund.total_minor > 0 else _allocate_to_payments
@@ -95,6 +95,6 @@ def _money(payments: Iterable[OrderPayment]) -> list[OrderPayment]:
     return [payment for payment in payments if not HANDLERS[payment.kind].is_token]
 
 
-def _negate(line: OrderLine) -> OrderLine:
+def negate_line(line: OrderLine) -> OrderLine:
     net = None if line.net_minor is None else -line.net_minor
     return replace(line, quantity=-line.quantity, gross_minor=-line.gross_minor, net_minor=net)

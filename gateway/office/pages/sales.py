@@ -11,6 +11,7 @@ from gateway.office.replica import StillLoading
 from gateway.office.sales_reader import Sales
 from gateway.settlement.reports import takings_report
 from mesh.core.csv_export import encode_csv
+from mesh.formatting.labels import format_local_minute
 from mesh.office.payouts.planning import event_config
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
@@ -57,7 +58,7 @@ def download_sales(visit: Visit) -> Download:
     if visit.query.get("table") == "products":
         name, rows = "products", takings_report.product_rows(report.products, sales.currency)
     else:
-        name, rows = "takings", takings_report.takings_rows(report, sales.currency, takings_report.format_local_hour)
+        name, rows = "takings", takings_report.takings_rows(report, sales.currency, format_local_minute)
     marked = period.finality.mark_rows(period.scope.mark_rows(rows))
     return _csv(f"{name}-{period.scope.title.replace(' ', '-')}", marked, "decimal_comma" in visit.query)
 

@@ -21,6 +21,7 @@ from mesh.commands.report_source import ReportRequest, open_source, source_optio
 from mesh.core.csv_export import encode_csv
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
+from mesh.formatting.labels import format_local_minute
 from mesh.formatting.table import join_sections
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import write_new_file
@@ -107,7 +108,7 @@ def show_takings(
             encode = partial(encode_csv, decimal_comma=decimal_comma)
             for file, rows in (
                 (to_products, takings_report.product_rows(report.products, currency)),
-                (to_csv, takings_report.takings_rows(report, currency, takings_report.format_local_hour)),
+                (to_csv, takings_report.takings_rows(report, currency, format_local_minute)),
             ):
                 if file is not None:
                     write_new_file(file, encode(finality.mark_rows(scope.mark_rows(rows))))
@@ -138,7 +139,7 @@ def _text_lines(
     money = partial(format_plain_amount, currency=config.currency)
     return join_sections(
         [f"Takings for {config.name}, {scope.title}, amounts in {config.currency.code}"],
-        takings_report.takings_lines(report, money, takings_report.format_local_hour),
+        takings_report.takings_lines(report, money, format_local_minute),
         takings_report.payment_lines(report, money),
         takings_report.deposit_lines(report, money),
         takings_report.cashier_lines(report, money, cashiers),

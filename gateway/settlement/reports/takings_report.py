@@ -14,7 +14,6 @@ from mesh.commands.sales_table import format_sales
 from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
-from mesh.formatting.labels import format_time
 from mesh.formatting.table import format_section, join_sections
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.day import AdjustmentGroup
@@ -242,10 +241,6 @@ def start_of_hour(time_ms: int) -> int:
     except (ValueError, OverflowError, OSError):
         return time_ms  # Devices can sign times that are out of range.
     return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
-
-
-def format_local_hour(start_ms: int) -> str:
-    return format_time(start_ms, "%Y-%m-%d %H:%M", zone=None)
 
 
 def stored_balances(views: DeviceViews) -> dict[bytes, int]:

@@ -22,6 +22,7 @@ from mesh.views.register.voucher_number import make_voucher_number
 from mesh.views.wristbands.evidence import make_proof
 from reader.card import card_id
 from reader.chips.image import blank_image
+from reader.payments.refunds import negate_line
 
 TOP_UP_MINOR: Final = 7000
 BALANCE_MINOR_MIN: Final = 2200
@@ -72,7 +73,7 @@ class Trading:
     def sell_and_void(self, bar: Author, wristband: Wristband) -> Wristband:
         sale = self._sale(bar, self._rng.choice(self._baskets))
         wristband = self._charge(bar, wristband, sale)
-        refund = replace(self._sale(bar, tuple(map(_negated, sale.order.lines))), about=sale.nonce)
+        refund = replace(self._sale(bar, tuple(map(negate_line, sale.order.lines))), about=sale.nonce)
         (paid,), (refunded,) = sale.tenders, refund.tenders
         draft = Kind.SALE, refund.encode()
         return self._tap(
@@ -168,11 +169,6 @@ class Trading:
             reader=author.key_id,
             parent=record_hash(wristband.sealed)[: len(NO_PARENT)] if wristband.sealed else NO_PARENT,
         )
-
-
-def _negated(line: OrderLine) -> OrderLine:
-    net_minor = None if line.net_minor is None else -line.net_minor
-    return replace(line, quantity=-line.quantity, gross_minor=-line.gross_minor, net_minor=net_minor)
 
 
 class _LatencyReports:

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
-from rich.box import SIMPLE_HEAD
 from rich.console import Console
 from rich.table import Table
-from rich.text import Text
 
 from mesh.core.currency import Currency
 from mesh.office.planning.exposure import LIMITS, CloneExposure, ExposureFactor, HalvingResult
 from mesh.office.planning.exposure_plot import terminal_plot
 from mesh.office.planning.plan import format_length
+from mesh.office.planning.report import format_amount, new_table, print_plot_and_text
 from mesh.office.planning.stolen import CashSource, StolenDeviceExposure
 from mesh.remedies import advise, option
 
@@ -40,14 +40,8 @@ def show(
     console.print(_factor_table(exposure, currency))
     console.print(_theft_table(stolen, currency))
     console.print(_cash_table(stolen, currency))
-    if console.options.ascii_only:
-        console.print("This terminal cannot show the plot (ASCII only). Use --plot FILE.svg to save it.")
-    else:
-        drawn = terminal_plot(exposure, currency, console.width, colours=console.color_system is not None)
-        console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
-    for sentence in [*explain(exposure, currency), *explain_theft(exposure, stolen, currency), *notes, BOUND]:
-        console.print()
-        console.print(sentence, highlight=False, markup=False)
+    paragraphs = [*explain(exposure, currency), *explain_theft(exposure, stolen, currency), *notes, BOUND]
+    print_plot_and_text(console, partial(terminal_plot, exposure, currency), paragraphs)
 
 
 def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
@@ -182,38 +176,44 @@ def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Cur
 
 
 def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
-    table = _table(f"Maximum loss from clones, in {currency.code}", "Isolated groups", "Per wristband", "Total")
+    table = new_table(f"Maximum loss from clones, in {currency.code}", "Isolated groups", "Per wristband", "Total")
     for scenario in exposure.situations:
         each = scenario.exposure_minor // exposure.threat.wristbands
         table.add_row(
-            scenario.name, str(scenario.parts), _amount(currency, each), _amount(currency, scenario.exposure_minor)
+            scenario.name,
+            str(scenario.parts),
+            format_amount(currency, each),
+            format_amount(currency, scenario.exposure_minor),
         )
     amounts = exposure.threat.reimbursement_cap_minor, exposure.threat.reimbursements_minor
-    table.add_row("plus reimbursements", "", *(_amount(currency, amount) for amount in amounts))
+    table.add_row("plus reimbursements", "", *(format_amount(currency, amount) for amount in amounts))
     return table
 
 
 def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
-    table = _table("Effect of halving one factor, with every reader alone", "Current value", "Loss if halved")
+    table = new_table("Effect of halving one factor, with every reader alone", "Current value", "Loss if halved")
     for halving in exposure.halvings:
         if halving.factor not in _NOT_TERMS:
             now = _current_value(halving, exposure, currency)
-            table.add_row(halving.factor.value, now, _amount(currency, halving.exposure_minor))
+            table.add_row(halving.factor.value, now, format_amount(currency, halving.exposure_minor))
     return table
 
 
 def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
-    table = _table("Maximum purchases with one stolen device", "Taps", "Per tap", "Total")
+    table = new_table("Maximum purchases with one stolen device", "Taps", "Per tap", "Total")
     for chip in stolen.chips:
-        amounts = _amount(currency, stolen.tap_minor), _amount(currency, stolen.exposure_minor)
+        amounts = format_amount(currency, stolen.tap_minor), format_amount(currency, stolen.exposure_minor)
         table.add_row(f"{chip.value} wristbands: {chip.written_by}", str(stolen.taps), *amounts)
     return table
 
 
 def _cash_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
-    table = _table("Maximum cash payouts of forged balances", "Tills", "Per payout", "Total")
+    table = new_table("Maximum cash payouts of forged balances", "Tills", "Per payout", "Total")
     for source in CashSource:
-        amounts = _amount(currency, stolen.payout_minor(source)), _amount(currency, stolen.cash_minor(source))
+        amounts = (
+            format_amount(currency, stolen.payout_minor(source)),
+            format_amount(currency, stolen.cash_minor(source)),
+        )
         table.add_row(source.value, str(stolen.tills), *amounts)
     return table
 
@@ -223,24 +223,12 @@ def _current_value(halving: HalvingResult, exposure: CloneExposure, currency: Cu
     match halving.factor:
         case ExposureFactor.BALANCE:
             assert threat.balance_minor is not None, "BALANCE is a factor only if a balance was assumed"
-            return _amount(currency, threat.balance_minor)
+            return format_amount(currency, threat.balance_minor)
         case ExposureFactor.CEILING:
-            return _amount(currency, limits.ceiling_minor)
+            return format_amount(currency, limits.ceiling_minor)
         case ExposureFactor.CAP:
-            return _amount(currency, threat.per_tap_cap_minor)
+            return format_amount(currency, threat.per_tap_cap_minor)
         case ExposureFactor.TAPS:
             return str(limits.taps_max)
         case _:
             return str(threat.wristbands)
-
-
-def _table(title: str, *columns: str) -> Table:
-    table = Table(title=title, title_justify="left", box=SIMPLE_HEAD, pad_edge=False)
-    table.add_column("")
-    for name in columns:
-        table.add_column(name, justify="right", no_wrap=True)
-    return table
-
-
-def _amount(currency: Currency, amount_minor: int) -> str:
-    return currency.format(amount_minor).removeprefix(f"{currency.code} ")

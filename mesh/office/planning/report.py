@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from math import inf
 
@@ -22,12 +22,16 @@ def show(analysis: PlanAnalysis, console: Console) -> None:
     """Print the report at the console's width."""
     for part in (_heading(analysis), _clone_table(analysis), _money_table(analysis)):
         console.print(part)
+    print_plot_and_text(console, partial(terminal_plot, analysis), explain(analysis))
+
+
+def print_plot_and_text(console: Console, plot: Callable[..., str], paragraphs: Iterable[str]) -> None:
     if console.options.ascii_only:
         console.print("This terminal cannot show the plot (ASCII only). Use --plot FILE.svg to save it.")
     else:
-        drawn = terminal_plot(analysis, console.width, colours=console.color_system is not None)
+        drawn = plot(console.width, colours=console.color_system is not None)
         console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
-    for sentence in explain(analysis):
+    for sentence in paragraphs:
         console.print()
         console.print(sentence, highlight=False, markup=False)
 
@@ -57,7 +61,7 @@ def _heading(analysis: PlanAnalysis) -> RenderableType:
 
 def _clone_table(analysis: PlanAnalysis) -> Table:
     clone_groups, currency = analysis.groups, analysis.plan.currency
-    table = _table("Time from a clone's first use until it is declined")
+    table = new_table("Time from a clone's first use until it is declined", "Median", "p99", "Worst")
     groups = [("all clones", clone_groups.overall)]
     if clone_groups.same_zone is not None and clone_groups.across_zones is not None:
         groups.append(("bars in the same zone", clone_groups.same_zone))
@@ -69,22 +73,22 @@ def _clone_table(analysis: PlanAnalysis) -> Table:
         table.add_row("  by both bars", *_quantile_cells(figures.both_bars_s))
         table.add_row("  by every reader", *_quantile_cells(figures.every_reader_s))
         table.add_row("  taps accepted", *_quantile_cells(figures.taps, lambda value: f"{value:.0f}"))
-        spent = _quantile_cells(figures.spent_minor, partial(_amount, currency))
+        spent = _quantile_cells(figures.spent_minor, partial(format_amount, currency))
         table.add_row(f"  amount spent, {currency.code}", *spent, end_section=True)
     return table
 
 
 def _money_table(analysis: PlanAnalysis) -> Table:
-    table = _table("Time until a sale is synced")
+    table = new_table("Time until a sale is synced", "Median", "p99", "Worst")
     table.add_row("to a gateway", *_quantile_cells(analysis.money.to_gateway_s))
     table.add_row("to a second device", *_quantile_cells(analysis.money.second_copy_s))
     return table
 
 
-def _table(title: str) -> Table:
+def new_table(title: str, *columns: str) -> Table:
     table = Table(title=title, title_justify="left", box=SIMPLE_HEAD, pad_edge=False)
     table.add_column("")
-    for name in ("Median", "p99", "Worst"):
+    for name in columns:
         table.add_column(name, justify="right", no_wrap=True)
     return table
 
@@ -173,7 +177,7 @@ def _quantile_cells(quantiles: Quantiles, format_value: Callable[[float], str] =
     return format_value(quantiles.p50), format_value(quantiles.p99), format_value(quantiles.worst)
 
 
-def _amount(currency: Currency, amount_minor: float) -> str:
+def format_amount(currency: Currency, amount_minor: float) -> str:
     return currency.format(round(amount_minor)).removeprefix(f"{currency.code} ")
 
 

@@ -96,7 +96,7 @@ class _DeviceNights:
     def __init__(
         self, views: DeviceViews, record: DeviceRecord, unnumbered: UnnumberedHistory, newest: int, total: int
     ) -> None:
-        self._views, self._record, self._unnumbered = views, record, unnumbered
+        self._record, self._unnumbered = record, unnumbered
         self.suffix = serial_suffix(record.device.serial)
         self.spans: _Spans = defaultdict(dict)
         for night, log_id, span in _divide(record, unnumbered, newest):
