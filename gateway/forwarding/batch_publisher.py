@@ -19,6 +19,7 @@ from gateway.forwarding.batch_schedule import BatchSchedule
 from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement
 from mesh.core.acknowledgement_batch import verify_acknowledgement_batch
 from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.text import format_list
 from mesh.views.device_views import DeviceViews
 
 _NAMES_MAX: Final = 10
@@ -104,10 +105,9 @@ class BatchPublisher:
         """Yield each reason why acknowledgements are not batched, with its remedy."""
         cost = "so acknowledgements take about 17 times more space on every device. Sales settle as usual"
         if devices := self._outdated():
-            names = ", ".join(repr(device.name) for device in devices[:_NAMES_MAX])
-            more = f" and {len(devices) - _NAMES_MAX} more" if len(devices) > _NAMES_MAX else ""
+            names = format_list([repr(device.name) for device in devices], _NAMES_MAX)
             remedy = "Upgrade and start those devices, or retire them with 'tapmesh venue retire'"
-            yield f"an older version last ran on {names}{more}, {cost}", remedy
+            yield f"an older version last ran on {names}, {cost}", remedy
         if self._service_is_outdated:
             yield f"the settlement service runs an older version, {cost}", "Upgrade the settlement service"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import re
 import unicodedata
+from collections.abc import Sequence
 from typing import Final
 
 LINE_CHARS: Final = 100
@@ -92,3 +93,9 @@ def format_count(number: int, singular: str, plural: str = "") -> str:
     ('1 device', '1,200 entries')
     """
     return f"{number:,} {singular if number == 1 else plural or singular + 's'}"
+
+
+def format_list(items: Sequence[str], shown_max: int) -> str:
+    """Join the first `shown_max` items, and count the others, as in "Bar A, Bar B and 3 more"."""
+    more = len(items) - shown_max
+    return ", ".join(items[:shown_max]) + (f" and {more} more" if more > 0 else "")

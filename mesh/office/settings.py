@@ -12,6 +12,7 @@ from mesh.core.cash_rounding import default_increment
 from mesh.core.certificate import VenueRoot
 from mesh.core.currencies import known_currency
 from mesh.core.device_name import plain_name
+from mesh.core.text import format_list
 from mesh.entries.rules import RULES_REISSUE_CODE
 from mesh.errors import LocalError
 from mesh.office.location import remember_venue
@@ -115,8 +116,7 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
 
 def _describe_removal(listed: Sequence[str]) -> str:
     """The office does not know the zones in devices' own settings, so it cannot say that nobody is affected."""
-    more = f" and {len(listed) - _NAMES_MAX} more" if len(listed) > _NAMES_MAX else ""
-    such_as = f", such as {', '.join(listed[:_NAMES_MAX])}{more}" if listed else ""
+    such_as = f", such as {format_list(listed, _NAMES_MAX)}" if listed else ""
     return (
         f"Give a new zone to any device in a removed one{such_as}. Otherwise it may not start again, or may not find "
         "the other devices."

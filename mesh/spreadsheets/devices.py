@@ -13,6 +13,7 @@ from mesh.core.device_name import check_device_name, folded_name
 from mesh.core.join import DeviceAssignment, roles_problem
 from mesh.core.kinds import Role
 from mesh.core.programs import needs_zone
+from mesh.core.text import format_list
 from mesh.errors import LocalError
 from mesh.limits import JOIN_DEVICES_MAX
 from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
@@ -70,9 +71,8 @@ def _note_unusable(assignments: Sequence[DeviceAssignment], zones: Sequence[str]
             note(f"{quoted(one.name)}: {problem}.")
     names = [quoted(one.name) for one in assignments if one.zone is None and needs_zone(one.roles)]
     if names and len(zones) > 1:
-        more = f" and {len(names) - PROBLEMS_SHOWN_MAX} more" if len(names) > PROBLEMS_SHOWN_MAX else ""
         note(
-            f"The list gives no zone to {', '.join(names[:PROBLEMS_SHOWN_MAX])}{more}. A device does not start until "
+            f"The list gives no zone to {format_list(names, PROBLEMS_SHOWN_MAX)}. A device does not start until "
             "it has one, from this list or from its own settings."
         )
 

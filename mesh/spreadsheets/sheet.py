@@ -10,6 +10,7 @@ from itertools import pairwise
 from typing import Final
 
 from mesh.core.device_name import plain_name
+from mesh.core.text import format_list
 from mesh.spreadsheets.columns import match_columns
 from mesh.spreadsheets.csv_file import SEPARATORS, read_csv, sample_grids
 from mesh.spreadsheets.encoding import decode_list, repair_accents
@@ -73,8 +74,7 @@ class Sheet:
 
     def places(self, lines: Sequence[int]) -> str:
         """Return how a message refers to several rows, truncating a long list."""
-        more = len(lines) - PROBLEMS_SHOWN_MAX
-        return ", ".join(map(self.place, lines[:PROBLEMS_SHOWN_MAX])) + (f" and {more} more" if more > 0 else "")
+        return format_list([self.place(line) for line in lines], PROBLEMS_SHOWN_MAX)
 
     def check_length(self, entries_max: int, entries: str) -> None:
         """Raise `BadSheet` if there are so many rows that not even skipped ones could explain them."""

@@ -11,7 +11,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import SELLING, Lane, Role
-from mesh.core.text import format_count
+from mesh.core.text import format_count, format_list
 from mesh.entries.transaction import CREDITS
 from mesh.errors import TapmeshError
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
@@ -151,9 +151,8 @@ def _unfinished_at_ledger(directory: Path) -> Iterator[Obstacle]:
             "Export or cancel that run at the office while this ledger is running",
         )
     if names := sorted(one.part.device.name for one in awaited):
-        more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
         yield Obstacle(
-            f"Its ledger may still lack sales from {', '.join(names[:_NAMES_MAX])}{more}",
+            f"Its ledger may still lack sales from {format_list(names, _NAMES_MAX)}",
             "Close the night at each of these bars and let it sync, or write it off. The office's Closing page and "
             f"'sudo -u tapmesh tapmesh night --dir {directory}' show what is missing",
         )

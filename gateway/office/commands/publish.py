@@ -20,7 +20,7 @@ from mesh.commands.options import interface_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
 from mesh.core.ledger_address import BadLedgerAddress, parse_ledger_address
-from mesh.core.text import format_count
+from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
 from mesh.formatting.labels import describe_device
 from mesh.office.ledger_link import THE_LEDGER, LedgerLink, sync_after_round
@@ -61,7 +61,7 @@ class Publication:
             return (
                 "Published to the ledger only. Upgraded devices with an uplink download the changes and pass them on."
             )
-        return f"Published to {_format_names(self.reached)}. Devices pass the changes on to each other."
+        return f"Published to {format_list(self.reached, _NAMES_SHOWN_MAX)}. Devices pass the changes on to each other."
 
     async def run(self, program: Program) -> None:
         view = program.device.venue
@@ -273,12 +273,8 @@ def print_registry_update(recovery: RegistryRecovery) -> None:
         lines.append("This office was restored from a backup and is now in sync with the devices that it reached.")
         lines.append("  If a newer device has not synced with any of them, connect it and publish again.")
     if recovery.voided_codes:
-        lines.append(f"Cancelled the join codes for {_format_names(recovery.voided_codes)}. They predate the backup,")
+        names = format_list(recovery.voided_codes, _NAMES_SHOWN_MAX)
+        lines.append(f"Cancelled the join codes for {names}. They predate the backup,")
         lines.append("  so unknown devices may have used them. 'venue enrol --from' issues new ones.")
     for line in lines:
         click.echo(line, err=True)
-
-
-def _format_names(names: list[str] | tuple[str, ...]) -> str:
-    more = len(names) - _NAMES_SHOWN_MAX
-    return ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind, Operation
-from mesh.core.text import format_count
+from mesh.core.text import format_count, format_list
 from mesh.entries.sale import decode_sale
 from mesh.entries.table import kind_name
 from mesh.entries.tap_body import decode_tap
@@ -143,7 +143,8 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
             yield f"{_summarise_transactions(transactions, money)} {text}."
     if effect.approvals:
         reserved = [f"{wristband_number(one.card)} ({money(one.amount_minor)})" for one in effect.approvals]
-        yield f"Still reserved for orders that this device may have completed: {_shorten(reserved)}."
+        listed = format_list(reserved, _ITEMS_SHOWN_MAX)
+        yield f"Still reserved for orders that this device may have completed: {listed}."
         yield "If it did not, release the money: see 'tapmesh venue release --help'."
     changes = sorted(effect.balance_changes.items(), key=lambda item: (item[1], item[0]))
     if not changes:
@@ -153,10 +154,11 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
     for verb, sign in (("fall", -1), ("rise", 1)):
         if amounts := sorted(((sign * change, card) for card, change in changes if sign * change > 0), reverse=True):
             items = [f"{wristband_number(card)} ({money(amount)})" for amount, card in amounts]
-            yield f"Balances {verb} by {money(sum(amount for amount, _ in amounts))}: {_shorten(items)}."
+            listed = format_list(items, _ITEMS_SHOWN_MAX)
+            yield f"Balances {verb} by {money(sum(amount for amount, _ in amounts))}: {listed}."
     for label, cards in (("Blocked", effect.blocked), ("No longer blocked", effect.unblocked)):
         if cards:
-            yield f"{label}: {_shorten([wristband_number(card) for card in cards])}."
+            yield f"{label}: {format_list([wristband_number(card) for card in cards], _ITEMS_SHOWN_MAX)}."
     if effect.uncorroborated:
         yield f"Of these, {_summarise_transactions(effect.uncorroborated, money)} are from before the cutoff."
         yield "They belong to double spends that no other device confirmed, so a thief may have forged them."
@@ -213,11 +215,6 @@ def _summarise_transactions(transactions: Sequence[Transaction], money: _Money) 
     for transaction in {transaction.entry_id: transaction for transaction in transactions}.values():
         sums.setdefault(transaction.named_operation, []).append(transaction.amount_minor)  # A reissue has two sides.
     return ", ".join(f"{len(each)} x {total_label(one)} ({money(sum(each))})" for one, each in sorted(sums.items()))
-
-
-def _shorten(items: Sequence[str]) -> str:
-    more = len(items) - _ITEMS_SHOWN_MAX
-    return ", ".join(items[:_ITEMS_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def _kind(kind: int) -> str:

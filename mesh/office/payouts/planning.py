@@ -9,6 +9,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
+from mesh.core.text import format_list
 from mesh.entries.bank_payout import PayoutMethod
 from mesh.entries.rules import RULES_BANK_PAYOUTS
 from mesh.office.payouts.bank_files import SEPA_CURRENCY
@@ -151,7 +152,6 @@ def _find_obstacles(holdings: Holdings) -> Iterator[str]:
     if views.closes.last_night() is None:
         yield advise("the event has not ended. After the last night, ", EndEvent())
     if awaited := awaited_devices(measure_nights(holdings, find_nights(views))):
-        names, more = sorted(one.part.device.name for one in awaited), len(awaited) - _NAMES_SHOWN_MAX
-        listed = ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
+        listed = format_list(sorted(one.part.device.name for one in awaited), _NAMES_SHOWN_MAX)
         report = ShowNight().phrase("; see '{}'", "")
         yield advise(f"a night is still waiting for {listed}. Close and sync each, or write it off", report)

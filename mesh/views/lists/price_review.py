@@ -14,6 +14,7 @@ from statistics import median_high, median_low
 from typing import Final
 
 from mesh.core.currency import Currency
+from mesh.core.text import format_list
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.views.lists.bar_names import BarNames
 
@@ -165,6 +166,5 @@ def _bar_warnings(catalogue: Catalogue, bars: BarNames) -> Iterator[str]:
             if bar not in bars:
                 products[bar].append(product.name)
     for bar, names in products.items():
-        more = len(names) - _PRODUCTS_NAMED_MAX
-        named = ", ".join(names[:_PRODUCTS_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+        named = format_list(names, _PRODUCTS_NAMED_MAX)
         yield f"WARNING: {bars.describe_unknown(bar)}. It is listed as a bar for {named}."

@@ -10,6 +10,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
+from mesh.core.text import format_list
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus, PresenceSection
 from mesh.views.night.report import Gateway, Presence, Problem, Severity
@@ -143,7 +144,7 @@ def _clones(holdings: Holdings) -> Iterator[Problem]:
 
 def _clock_problems(names: Sequence[str]) -> Iterator[Problem]:
     if names:
-        listed = ", ".join(names[:_NAMES_MAX]) + (f" and {len(names) - _NAMES_MAX} more" if names[_NAMES_MAX:] else "")
+        listed = format_list(names, _NAMES_MAX)
         text = f"The clock on {listed} differs from those of the other devices. No money is affected."
         subject = names[0] if len(names) == 1 else f"{len(names)} devices"
         yield Problem(
