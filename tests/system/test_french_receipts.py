@@ -82,7 +82,7 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
 @pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_prints_and_seller_details_pass_through_released_devices(tmp_path, release):
     released, office = unpack(release, tmp_path / release), tmp_path / "office"
-    venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE
+    venue = "mesh.cli_venue:venue" if release == "13490da" else "mesh.commands.venue:venue"
     run_ok(venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
     run_ok(VENUE, "edit", "--venue", office, *SELLER)
     for name in ("settlement", "gateway", "reader"):
@@ -104,7 +104,7 @@ def test_prints_and_seller_details_pass_through_released_devices(tmp_path, relea
 
 def test_released_register_prints_a_foreign_vat_number(tmp_path):
     released, office = unpack("73e99c44", tmp_path / "released"), tmp_path / "office"
-    run_ok(VENUE, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
+    run_ok(TAPMESH, "venue", "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
     run_ok(VENUE, "edit", "--venue", office, "--vat-number", "che-107.787.577 mwst")
     with ExitStack() as stack:
         bar, printer = Reader(enrol(office, "Bar A", "reader"), stack, released), Printer(stack)

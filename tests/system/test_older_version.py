@@ -29,7 +29,7 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
     tmp_path: Path, release: str, *, older_service: bool
 ) -> None:
     older = unpack(release, tmp_path / release)
-    older_venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE
+    older_venue = "mesh.cli_venue:venue" if release == "13490da" else "mesh.commands.venue:venue"
     office, books = tmp_path / "event", tmp_path / "books"
     gateway_tree, service_tree = (TREE, older) if older_service else (older, TREE)
 
