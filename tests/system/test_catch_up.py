@@ -26,7 +26,7 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.nodes import aborts
-from tests.support.processes.programs import Line, Program, run, run_ok, unwrap
+from tests.support.processes.programs import Line, Program, eventually, run, run_ok, unwrap
 
 WITHHOLDER = "tests.support.processes.withholder:withholder"
 
@@ -74,12 +74,14 @@ def test_spare_says_that_it_is_behind_and_applies_the_offline_limits(
     add_history(bar.directory)
     bar.start(uplink)
     assert bar.tap("topup 20")["event"] == bar.tap("sale 4")["event"] == "green"
-    while any(
-        log["receipt_seq"] < log["head_seq"]
-        for log in status_of(bar.directory)["own"]["logs"]
-        if log["lane"] == "MONEY"
-    ):
-        pass  # The wristband's record is settled: a reader with its history would renew its limits.
+    # Once the wristband's record is settled, a reader with its history would renew its limits.
+    eventually(
+        lambda: all(
+            log["receipt_seq"] >= log["head_seq"]
+            for log in status_of(bar.directory)["own"]["logs"]
+            if log["lane"] == "MONEY"
+        )
+    )
     bar.program.quit()
 
     peer = stack.enter_context(Program(WITHHOLDER, "--dir", bar.directory, *LOCAL_OPTIONS))

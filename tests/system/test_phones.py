@@ -29,7 +29,7 @@ from tests.support.network.lan import INTERFACE, Lan
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, VENUE
 from tests.support.processes.deployment import enrol, ledger_report, load_bootstrap_bundle
 from tests.support.processes.nodes import NO_HEARTBEATS, status
-from tests.support.processes.programs import run, run_ok
+from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.processes.readers import Bar, clone, stop, stored_logs, stored_tap_ids
 
 __all__ = ["bars", "phone"]  # Fixtures.
@@ -186,8 +186,7 @@ def test_offline_sales_settle_despite_phone_faults(
     books = ledger_report(tmp_path / "settlement")
     assert books["sales_minor"] == sold + 70
     assert books["balanced"] and not books["set_aside"]
-    while backend.accounts()["sales"] < sold + 70:
-        page.until("here?.place === 'gateway'")
+    eventually(lambda: backend.accounts()["sales"] >= sold + 70)
     assert backend.accounts() == {"sales": sold + 70, "cash": 10_000}
     for zone in ("south", "north"):
         phone.walk(zone)

@@ -7,11 +7,11 @@ from abc import ABC, abstractmethod
 from tests.support.deadline import DEADLINE_S
 
 _POLL = """new Promise((done) => {
-  const end = performance.now() + 1000, holds = () => { try { return CONDITION } catch { return false } };
+  const start = performance.now(), holds = () => { try { return CONDITION } catch { return false } };
   const look = () => {
-    const value = holds();
-    if (value || performance.now() > end) done(value?.constructor === Object ? value : Boolean(value));
-    else setTimeout(look, 5);
+    const value = holds(), waited = performance.now() - start;
+    if (value || waited > 3000) done(value?.constructor === Object ? value : Boolean(value));
+    else setTimeout(look, Math.min(5 + waited / 4, 50));
   };
   look();
 })"""

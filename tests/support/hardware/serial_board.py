@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import select
 import threading
+import time
 import tty
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,6 +18,9 @@ from tests.support.hardware.pn532 import ACK, Transport
 
 PREAMBLE = b"\x00\x00\xff"
 SET_SERIAL_BAUD_RATE = 0x10
+IN_LIST_PASSIVE_TARGET = 0x4A
+SEARCH_S = 0.05
+"""The duration of a poll that finds no chip. With an instant response, an idle reader would occupy a core."""
 SPEEDS = (9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_288_000)
 
 
@@ -98,10 +102,16 @@ class PtyBoard:
                     if len(frame) < length:
                         break
                     received = frame[length:]
-                    self.board.write(frame[:length])
-                    response = b"".join(self.board.read(0) for _ in range(len(self.board._answers)))
-                    if not self.board.is_unplugged:
-                        os.write(master, response)
+                    self._respond(master, frame[:length])
         self.path.unlink()
         os.close(master)
         os.close(slave)
+
+    def _respond(self, master, frame):
+        self.board.write(frame)
+        if frame[5:7] == bytes([0xD4, IN_LIST_PASSIVE_TARGET]) and self.board.chip is None:
+            os.write(master, self.board.read(0))  # The ACK comes at once.
+            time.sleep(SEARCH_S)
+        response = b"".join(self.board.read(0) for _ in range(len(self.board._answers)))
+        if not self.board.is_unplugged:
+            os.write(master, response)

@@ -43,10 +43,11 @@ echo '{USER} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{USER}
 
 def wait_until(condition, describe=lambda: ""):
     """Poll `condition`, and return its first true value. `describe` explains a timeout."""
-    deadline = time.monotonic() + 5 * DEADLINE_S
+    started = time.monotonic()
     while not (value := condition()):
-        assert time.monotonic() < deadline, f"timed out: {describe()}"
-        time.sleep(0.2)
+        waited_s = time.monotonic() - started
+        assert waited_s < 5 * DEADLINE_S, f"timed out: {describe()}"
+        time.sleep(min(0.1 + waited_s / 4, 2))
     return value
 
 

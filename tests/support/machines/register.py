@@ -12,11 +12,10 @@ from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
 
 from tests.support.deadline import DEADLINE_S
-from tests.support.hardware.serial_board import PtyBoard
+from tests.support.hardware.serial_board import IN_LIST_PASSIVE_TARGET, PtyBoard
 from tests.support.machines.nspawn import wait_until
 
 LAUNCH_FILE = "/var/lib/tapmesh/device/screen.html"
-IN_LIST_PASSIVE_TARGET = 0x4A
 POLLS_TO_NOTICE_REMOVAL = 3
 
 

@@ -30,10 +30,11 @@ _POLL_S = 0.1
 
 def poll(condition, seconds=DEADLINE_S):
     """Return the first true result of `condition`. The pause leaves the processors to the servers."""
-    deadline = time.monotonic() + seconds
+    started = time.monotonic()
     while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition did not come to hold"
-        time.sleep(_POLL_S)
+        waited_s = time.monotonic() - started
+        assert waited_s < seconds, "the condition did not come to hold"
+        time.sleep(max(_POLL_S, waited_s / 20))
     return result
 
 
