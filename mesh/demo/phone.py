@@ -105,6 +105,7 @@ def find_browser() -> str:
 async def browse(program: str, address: str, profile: Path) -> None:
     """Keep the page open in a headless browser until cancelled."""
     options = ["--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-sync"]
+    options.append("--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup")  # Hidden pages that are slow to load.
     if os.geteuid() == 0:
         options.append("--no-sandbox")  # Chromium's sandbox does not run as root.
     command = [program, *options, f"--user-data-dir={profile}", "--window-size=390,844", address]

@@ -22,7 +22,18 @@ from tests.support.processes.programs import free_tcp_ports
 POLL_S = 0.05
 CAPABILITIES = {"alwaysMatch": {"acceptInsecureCerts": True}}
 _PASS_SOCKET = "import socket as s; tcp = s.socket(); s.send_fds(s.socket(fileno=0), [b'.'], [tcp.fileno()])"
-FIREFOX_PREFERENCES = {"network.dns.disabled": True}  # Its own background requests go nowhere.
+FIREFOX_PREFERENCES = {
+    "network.dns.disabled": True,  # Its own background requests go nowhere.
+    # Processes and pages that no test uses take a quarter of the CPU time of a start.
+    "browser.newtab.preload": False,
+    "browser.newtabpage.enabled": False,
+    "browser.tabs.remote.separatePrivilegedContentProcess": False,
+    "browser.translations.enable": False,
+    "dom.ipc.processPrelaunch.enabled": False,
+    "extensions.webextensions.remote": False,
+    "media.rdd-process.enabled": False,
+    "network.process.enabled": False,
+}
 
 
 def _tap(x, y):

@@ -11,6 +11,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import secrets
 import shutil
@@ -19,6 +20,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -44,6 +46,19 @@ def _accepts_connections(path: Path) -> bool:
         return probe.connect_ex(str(path)) == 0
 
 
+@cache
+def _empty_cluster(programs: Path) -> Path:
+    """Return a data directory to copy, since `initdb` takes a second."""
+    directory, user = Path(tempfile.mkdtemp(prefix="tapmesh-postgres-")), unprivileged()
+    atexit.register(shutil.rmtree, directory)
+    if user:
+        os.chown(directory, user["user"], user["group"])
+    options = ("--username", OWNER, "--auth", "trust", "--encoding", "UTF8", "--no-locale", "--no-sync")
+    command = [programs / "initdb", *options, directory]
+    subprocess.run(command, cwd=directory, stdout=subprocess.DEVNULL, check=True, **user)
+    return directory
+
+
 class Server:
     """A PostgreSQL cluster. Under root it runs as `nobody`, because PostgreSQL refuses root."""
 
@@ -57,9 +72,7 @@ class Server:
         if primary is not None:
             self._run("pg_basebackup", "--dbname", primary.address(), "-R", "--no-sync", "--checkpoint", "fast")
         else:
-            self._run(
-                "initdb", "--username", OWNER, "--auth", "trust", "--encoding", "UTF8", "--no-locale", "--no-sync"
-            )
+            subprocess.run(["cp", "-Rp", _empty_cluster(self._programs), self._data], check=True)
         with (self._data / "postgresql.conf").open("a", encoding="utf-8") as file:
             file.write("listen_addresses = ''\nfsync = off\n")
 
