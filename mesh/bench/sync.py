@@ -22,7 +22,7 @@ from mesh.bench.machine import describe_machine
 from mesh.bench.workload import BenchVenue, WorkloadSize
 from mesh.errors import LocalError
 
-_PROCESS = [sys.executable, "-m", "mesh.bench.sync_process"]
+_PROCESS = ("-m", "mesh.bench.sync_process")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,9 +68,8 @@ class SyncBenchmark:
 
     def run_round(self) -> SyncRound:
         """Replicate everything once. Raise `LocalError` if the receiver's counts differ from the workload's."""
-        serving = subprocess.Popen(
-            [*_PROCESS, "send", str(self._sender)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-        )
+        command = [sys.executable, *_PROCESS, "send", str(self._sender)]
+        serving = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         assert serving.stdin is not None and serving.stdout is not None
         try:
             ready = json.loads(serving.stdout.readline())
@@ -97,7 +96,7 @@ class SyncBenchmark:
 
 
 def _run_worker(*arguments: str) -> dict[str, Any]:
-    process = subprocess.run([*_PROCESS, *arguments], stdout=subprocess.PIPE, text=True, check=True)
+    process = subprocess.run([sys.executable, *_PROCESS, *arguments], stdout=subprocess.PIPE, text=True, check=True)
     result: dict[str, Any] = json.loads(process.stdout)
     return result
 

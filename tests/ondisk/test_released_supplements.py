@@ -26,7 +26,7 @@ DEVICES = {"ledger": ("settlement",), "gateway": ("gateway",), "near": ("reader"
 @pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_supplements_pass_through_a_released_gateway_and_ledger(tmp_path, release):
     released, office = unpack(release, tmp_path / release), tmp_path / "office"
-    venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE
+    venue = "mesh.cli_venue:venue" if release == "13490da" else "mesh.commands.venue:venue"
     run_ok(venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
     run_ok(VENUE, "edit", "--venue", office, "--cash-rounding", "0.05")
     for name, roles in DEVICES.items():

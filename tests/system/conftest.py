@@ -9,6 +9,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support.network.lan import Lan, lan, unavailable_reason
+from tests.support.processes.launchers import fork_modules
 
 
 @pytest.fixture
@@ -31,6 +32,12 @@ def programs(place: Lan) -> Iterator[ExitStack]:
     """An exit stack that is closed before the LAN."""
     with ExitStack() as stack:
         yield stack
+
+
+@pytest.fixture
+def forked_modules(monkeypatch, tmp_path_factory):
+    """Start the programs of a demo or a benchmark on the fork server, which also lifts their limits on disk speed."""
+    fork_modules(monkeypatch, tmp_path_factory.mktemp("launcher"))
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ from typing import Final
 
 import pytest
 
+from tests.support.processes.launchers import install_command
 from tests.support.releases import unpack
 from tests.support.settlement.online_shop import Event
 
@@ -27,7 +28,8 @@ def test_current_and_released_examples_run_as_printed(tmp_path, release):
     assert {language for language, _ in blocks} == {"sh", "python"}
     commands = "".join(code for language, code in blocks if language == "sh")
     program = "".join(code for language, code in blocks if language == "python")
-    environment = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    install_command(tmp_path)
+    environment = os.environ | {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"}
     for command in (["sh", "-e", "-c", commands], [sys.executable, "-c", program]):
         done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from mesh.bench.festival import programs
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
 from mesh.bench.festival.live import require_stored
 from mesh.bench.festival.programs import InvalidMeasurement
@@ -13,7 +14,7 @@ from mesh.bench.festival.table import LINES, Row, format_table
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.support.processes.commands import LOG, SETTLEMENT, TAPMESH
 from tests.support.processes.deployment import ledger_report
-from tests.support.processes.programs import run, run_ok, unwrap
+from tests.support.processes.programs import PYTHON, run, run_ok, unwrap
 
 SIZE = FestivalSize(sales=1500, readers=10)
 
@@ -23,7 +24,9 @@ def ignore(text):
 
 
 @pytest.mark.full
-def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path):
+def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path, forked_modules, monkeypatch):
+    # Commands that run to their end are measured as child processes, so they cannot be forked.
+    monkeypatch.setattr(programs, "command_line", lambda *arguments: [PYTHON, "-m", "mesh", *arguments])
     result = FestivalBenchmark(tmp_path, SIZE, ignore).measure(set(Row))
 
     table = list(format_table([json.loads(json.dumps(result))]))

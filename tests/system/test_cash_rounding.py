@@ -50,7 +50,7 @@ def test_stall_rounds_by_currency_until_it_is_told_otherwise(tmp_path: Path) -> 
 @pytest.mark.parametrize("release", EARLY_RELEASES)
 def test_released_reader_sells_in_a_venue_that_rounds_cash(tmp_path: Path, stack: ExitStack, release: str) -> None:
     older, office = unpack(release, tmp_path / release), tmp_path / "event"
-    older_venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE
+    older_venue = "mesh.cli_venue:venue" if release == "13490da" else "mesh.commands.venue:venue"
     run_ok(older_venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=older)
     assert "rounded to EUR 0.05" in run_ok(VENUE, "edit", "--venue", office, "--cash-rounding", "0.05")
     bar = Reader(enrol(office, "Bar A", "reader", "till"), stack, older)

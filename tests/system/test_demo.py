@@ -7,13 +7,13 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
+from mesh.cli import main
 from tests.support.browser.chromium import Chromium
 from tests.support.deadline import DEADLINE_S
 from tests.support.processes.programs import eventually, parse_event
@@ -21,11 +21,17 @@ from tests.support.processes.programs import eventually, parse_event
 CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
 
 
-def play(out: Path, *options: str) -> dict[str, Any]:
-    command = [sys.executable, "-m", "mesh", "demo", "--json", "--out", str(out), *options]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
+@pytest.fixture
+def play(forked_modules, tmp_path, monkeypatch):
+    """Return a function that runs the demo in `tmp_path` with forked programs, and returns its output."""
+    monkeypatch.chdir(tmp_path)
+
+    def run(*options):
+        result = CliRunner().invoke(main, ["demo", *options], catch_exceptions=False)
+        assert result.exit_code == 0, result.stderr
+        return json.loads(result.stdout) if "--json" in options else result.stdout
+
+    return run
 
 
 def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
@@ -45,7 +51,9 @@ def running_commands(group):
 
 @pytest.mark.proves("M4", "M5", "M6", "S1.1", "S1.14", "S1.15", "S1.16", "S1.18", "B1")
 def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tmp_path: Path) -> None:
-    figures = play(tmp_path, "--seed", "5")
+    """Without the fork server, as users run it."""
+    command = [sys.executable, "-m", "mesh", "demo", "--json", "--out", tmp_path, "--seed", "5"]
+    figures = json.loads(subprocess.check_output(command, timeout=5 * DEADLINE_S))
     assert figures["ok"]
     (spend,) = figures["double_spends"]
     assert sorted(spend["readers"]) == ["Bar A", "Bar C"]
@@ -62,8 +70,8 @@ def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tm
 
 
 @pytest.mark.full
-def test_without_a_courier_the_third_tap_goes_green(tmp_path: Path) -> None:
-    figures = play(tmp_path, "--seed", "6", "--no-courier")
+def test_without_a_courier_the_third_tap_goes_green(play, tmp_path):
+    figures = play("--json", "--seed", "6", "--no-courier")
     assert figures["ok"]
     assert not figures["declined_after_proof"]
     assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
@@ -71,29 +79,26 @@ def test_without_a_courier_the_third_tap_goes_green(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_keyed_clone_is_declined_at_its_first_tap(tmp_path):
-    figures = play(tmp_path, "--keyed")
+def test_keyed_clone_is_declined_at_its_first_tap(play):
+    figures = play("--json", "--keyed")
     assert (figures["declined_at_first_tap"], figures["clone_cost_minor"], figures["double_spends"]) == (True, 0, [])
     assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
 
 
 @pytest.mark.full
-def test_verbose_adds_the_logs_of_the_processes(tmp_path):
+def test_verbose_adds_the_logs_of_the_processes(play):
     """With keyed wristbands, whose story is the shortest."""
-    command = [sys.executable, "-m", "mesh", "demo", "--keyed", "--verbose"]
-    assert "[Bar A]" in subprocess.check_output(command, cwd=tmp_path, text=True)
+    assert "[Bar A]" in play("--keyed", "--verbose")
 
 
 @pytest.mark.full
-def test_story_fits_one_screen_and_its_proof_survives_no_bit_flip(tmp_path):
-    command = [sys.executable, "-m", "mesh", "demo"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
-    assert done.returncode == 0, done.stderr
-    lines = done.stdout.splitlines()
+def test_story_fits_one_screen_and_its_proof_survives_no_bit_flip(play, tmp_path):
+    story = play()
+    lines = story.splitlines()
     assert len(lines) <= 35 and max(map(len, lines[:-1])) <= 80
-    assert "[Bar A]" not in done.stdout
-    assert "the north has not confirmed it" in done.stdout
-    assert done.stdout.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in done.stdout
+    assert "[Bar A]" not in story
+    assert "the north has not confirmed it" in story
+    assert story.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in story
     flipped = check_case("--flip", tmp_path / "case.cbor", tmp_path / "venue.pem")
     assert flipped.returncode == 0, flipped.stdout + flipped.stderr
 
@@ -133,17 +138,17 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
 
 @pytest.mark.full
 @pytest.mark.proves("C6")
-def test_phone_carries_in_the_place_of_a_courier(tmp_path: Path, require_program: Callable[[str], str]) -> None:
+def test_phone_carries_in_the_place_of_a_courier(play, require_program):
     require_program("chromium")
-    figures = play(tmp_path, "--seed", "7", "--phone")
+    figures = play("--json", "--seed", "7", "--phone")
     assert figures["ok"]
     assert figures["declined_after_proof"]
 
 
 @pytest.mark.full
 @pytest.mark.proves("S4.2", "S4.8", "S4.10")
-def test_journal_has_every_sale_once_after_a_day_of_trouble(tmp_path: Path) -> None:
-    figures = play(tmp_path, "--seed", "8", "--fiscal")
+def test_journal_has_every_sale_once_after_a_day_of_trouble(play):
+    figures = play("--json", "--seed", "8", "--fiscal")
     assert figures["ok"], figures["checks"]
     assert figures["sold"] == figures["declared"]
     assert (figures["sold"]["sales"], figures["refunds"], figures["copies"]) == (15, 2, 1)

@@ -119,7 +119,6 @@ def test_failovers_lose_and_duplicate_nothing(
     prometheus = require_program("prometheus")
     cluster = stack.enter_context(cluster_type(require_program))
     cluster.start()
-    run_ok(SETTLEMENT, "--help")  # Start the fork server before several threads use it.
     balancer = stack.enter_context(load_balancer.haproxy(require_program, tmp_path))
     venues = [stack.enter_context(BusyVenue(name, tmp_path, balancer)) for name in load_balancer.BACKENDS]
     in_parallel(lambda venue: venue.open(cluster.address()), venues)

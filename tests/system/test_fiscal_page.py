@@ -16,6 +16,7 @@ from tests.support.fiscal.processes import World
 from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, VENUE
 from tests.support.processes.deployment import create_office
+from tests.support.processes.launchers import install_command
 from tests.support.processes.programs import run, unwrap
 
 PAGE: Final = TREE / "docs" / "FISCAL.md"
@@ -26,7 +27,8 @@ _FENCE: Final = re.compile(r"^```sh ?(?P<how>\w*)\n(?P<text>.*?)^```$", re.MULTI
 def test_documented_commands_succeed(tmp_path: Path) -> None:
     world = World(tmp_path)
     create_office(tmp_path / "event")
-    path = f"{TREE / '.venv' / 'bin'}{os.pathsep}{os.environ['PATH']}"
+    install_command(tmp_path)
+    path = f"{tmp_path / 'bin'}{os.pathsep}{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "API": world.api}
     running: subprocess.Popen[str] | None = None
     with world.trial:

@@ -14,13 +14,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.network.lan import may_make_namespaces
+from tests.support.processes.launchers import install_command
 from tests.support.processes.manual import (
     ADDRESSES,
     DOCS,
     PAGES,
     Machines,
     blocks,
-    install_command,
 )
 
 

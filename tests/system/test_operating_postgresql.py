@@ -8,7 +8,8 @@ import pytest
 from tests.support.network.load_balancer import LoadBalancer
 from tests.support.processes.commands import SETTLEMENT
 from tests.support.processes.deployment import create_office, enrol, ledger_report, start_settlement
-from tests.support.processes.manual import POSTGRESQL_PAGE, Machines, blocks, install_command
+from tests.support.processes.launchers import install_command
+from tests.support.processes.manual import POSTGRESQL_PAGE, Machines, blocks
 from tests.support.processes.programs import run_ok
 from tests.support.settlement.cluster import HOST, Cluster, SynchronousPair
 from tests.support.settlement.uploader import PRICE_MINOR, Uploader

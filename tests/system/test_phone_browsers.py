@@ -5,7 +5,6 @@ import pytest
 from tests.support.browser.webdriver import Firefox, WebKit
 from tests.support.couriers.phones import PAGE, PHONE, bars, done_at, phone
 from tests.support.processes.commands import READER
-from tests.support.processes.programs import Program
 from tests.support.processes.readers import NFC_PORT, stop, stored_logs, stored_tap_ids
 from tests.support.releases import unpack
 
@@ -138,11 +137,8 @@ def test_either_page_carries_between_a_released_bar_and_this_version(release, fi
         top_up(bar)
     stop([south])
     tree = unpack(release, tmp_path / "release")
-    wrapper = (*south.host.namespace.inside, "env", f"--chdir={tree}", f"PYTHONPATH={tree}")
     options = ("--dir", south.directory, "--device", f"udp:127.0.0.1:{NFC_PORT}", "--json", "--until-eof", "--phones")
-    south.reader = programs.enter_context(
-        Program("tests.support.processes.wrapper:enter", *wrapper, "--", READER, "run", *options)
-    )
+    south.reader = programs.enter_context(south.host.program(READER, "run", *options, tree=tree))
     south.reader.until("phones")
     phone.walk(first)
     page = phone.open()

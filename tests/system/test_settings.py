@@ -19,11 +19,13 @@ from mesh.core.kinds import Role
 from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
+from tests.support.processes.launchers import install_command
 from tests.support.processes.nodes import LOOPBACK, Enrolled, own_venue
 from tests.support.processes.programs import unwrap
 
 NOT_SETTINGS = {"directory", "until_eof", "after_restore", "takes_over", "retries_rejected"}
 """Options that select the device or apply to a single start."""
+pytestmark = pytest.mark.usefixtures("forked_modules")
 
 
 def _tapmesh(*arguments: str | Path, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -188,10 +190,7 @@ def test_completion_is_printed_for_each_shell(shell: str, word: str) -> None:
 @pytest.mark.full
 def test_bash_completes_commands_and_options(require_program: Callable[[str], str], tmp_path: Path) -> None:
     bash = require_program("bash")
-    command = tmp_path / "tapmesh"
-    code = "from mesh.cli import main; main(prog_name='tapmesh')"
-    command.write_text(f'#!/bin/sh\nexec {sys.executable} -c "{code}" "$@"\n', encoding="utf-8")
-    command.chmod(0o755)
+    install_command(tmp_path)
     asked = {
         "tapmesh ven": "venue",
         "tapmesh venue wel": "welcome",
@@ -209,6 +208,6 @@ def test_bash_completes_commands_and_options(require_program: Callable[[str], st
         text=True,
         check=True,
         timeout=DEADLINE_S,
-        env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(TREE)},
+        env={**os.environ, "PATH": f"{tmp_path}/bin:{os.environ['PATH']}", "PYTHONPATH": str(TREE)},
     )
     assert done.stdout.splitlines() == list(asked.values()), done.stderr

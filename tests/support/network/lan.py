@@ -9,12 +9,11 @@
         place.cut(bar)                             # its cable is pulled out
 
 Nothing leaks, even after a crash: namespaces are anonymous, the process that keeps one alive exits when its standard
-input closes, and the kernel kills programs when their parent exits.
+input closes, and programs are killed when the test's process exits.
 """
 
 from __future__ import annotations
 
-import ctypes
 import json
 import secrets
 import shutil
@@ -22,11 +21,14 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from tests.support.deadline import DEADLINE_S
-from tests.support.processes.programs import Program
+from tests.support.paths import TREE
+from tests.support.processes.fork_server import set_namespace
+from tests.support.processes.programs import Program, fork_server_address
 
 NEEDED: Final = ("ip", "tc", "unshare", "nsenter", "setpriv")
 INTERFACE: Final = "eth0"
@@ -36,11 +38,6 @@ table inet partition {{
     chain output {{ type filter hook output priority 0; oifname "{INTERFACE}" drop; }}
 }}
 """
-
-
-def _set_namespace(file):
-    if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), 0):
-        raise OSError(ctypes.get_errno(), "setns failed")
 
 
 class Namespace:
@@ -67,11 +64,11 @@ class Namespace:
     def entered(self) -> Iterator[None]:
         """Move this thread into the namespace. Sockets, processes and threads that the block creates stay there."""
         with Path("/proc/thread-self/ns/net").open("rb") as home, Path(f"/proc/{self.pid}/ns/net").open("rb") as target:
-            _set_namespace(target)
+            set_namespace(target.fileno())
             try:
                 yield
             finally:
-                _set_namespace(home)
+                set_namespace(home.fileno())
 
     def ip(self, *batch: str) -> None:
         """Run a batch of `ip` subcommands."""
@@ -112,9 +109,11 @@ class Host:
         """The initial IPv4 address."""
         return f"10.88.0.{self.number}"
 
-    def program(self, command: str, *arguments: str | Path) -> Program:
+    def program(self, command: str, *arguments: str | Path, tree: Path = TREE) -> Program:
         """Start a command on this host."""
-        return Program("tests.support.processes.wrapper:enter", *self.namespace.inside, "--", command, *arguments)
+        fork_server_address(tree)  # A server that started inside would keep the namespace alive.
+        with self.namespace.entered():
+            return Program(command, *arguments, tree=tree)
 
     @contextmanager
     def partitioned(self) -> Iterator[None]:
@@ -228,6 +227,7 @@ def lan() -> Iterator[Lan]:
         network.close()
 
 
+@cache
 def unavailable_reason() -> str:
     """Return why this machine cannot create a LAN, or an empty string if it can."""
     missing = [program for program in NEEDED if shutil.which(program) is None]

@@ -14,8 +14,12 @@ def _report_import(event: str, arguments: tuple[object, ...]) -> None:
 
 
 def reader() -> None:
-    """Entry point for `tests.support.processes.programs.Program`."""
+    """Entry point for `tests.support.processes.programs.Program`. A new interpreter has no preloaded modules."""
+    os.execv(sys.executable, [sys.executable, "-P", __file__, *sys.argv[1:]])
+
+
+if __name__ == "__main__":
     sys.addaudithook(_report_import)
-    from reader.cli import reader as command  # noqa: PLC0415 - must follow the audit hook
+    from reader.cli import reader as command
 
     command()

@@ -8,7 +8,6 @@ import re
 import secrets
 import signal
 import subprocess
-import sys
 import threading
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -239,12 +238,3 @@ class Machines:
             assert "GREEN" in terminal.until("GREEN", "RED", "AMBER")
         finally:
             band.close()
-
-
-def install_command(directory: Path) -> None:
-    """Create `bin/tapmesh`, which runs this source tree."""
-    (directory / "bin").mkdir()
-    command = directory / "bin" / "tapmesh"
-    code = "from mesh.cli import main; main(prog_name='tapmesh')"
-    command.write_text(f'#!/bin/sh\nexec {sys.executable} -c "{code}" "$@"\n', encoding="utf-8")
-    command.chmod(0o755)

@@ -9,6 +9,7 @@ import platform
 import queue
 import secrets
 import select
+import shutil
 import signal
 import socket
 import subprocess
@@ -19,12 +20,13 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from tempfile import TemporaryFile
+from tempfile import TemporaryFile, mkdtemp
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
 
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
+from tests.support.processes import fork_client
 
 HEARTBEAT_EVENTS: Final = frozenset({"held", "plan", "batch"})
 """Events that recur even when a program is stuck."""
@@ -32,8 +34,11 @@ PORTS: Final = range(20_000, 32_000)
 """Below Linux's ephemeral port range."""
 PORT_SHARES: Final = 16
 WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+PYTHON: Final = sys.executable
+"""The real interpreter, also while `launchers.fork_modules` replaces `sys.executable`."""
 Line: TypeAlias = dict[str, Any]
-_fork_servers: dict[Path, tuple[socket.socket, subprocess.Popen[bytes]]] = {}
+_fork_servers: dict[Path, tuple[str, subprocess.Popen[bytes]]] = {}
+_starting_server = threading.Lock()
 
 
 def parse_event(text: str) -> Line:
@@ -49,15 +54,14 @@ class Forked:
     """A subset of `subprocess.Popen` for a child of the fork server, :mod:`tests.support.processes.fork_server`."""
 
     def __init__(self, command: str, arguments: Sequence[str], streams: Sequence[int], tree: Path = TREE) -> None:
-        module, name = command.split(":")
-        directory = Path.cwd() if tree == TREE else tree
-        request = json.dumps([module, name, arguments, _environment(tree), str(directory)]).encode()
-        status_read, status_write = os.pipe()
-        requests, _ = _fork_server(tree.resolve())
-        socket.send_fds(requests, [request], [*streams, status_write])
-        os.close(status_write)
-        self._status = os.fdopen(status_read, encoding="ascii")
-        self.pid = int(self._status.readline())
+        self.pid, self._status = fork_client.fork(
+            fork_server_address(tree),
+            streams,
+            command=command,
+            argv=["-c", *arguments],
+            environment=_environment(tree),
+            directory=str(Path.cwd() if tree == TREE else tree),
+        )
         self.returncode: int | None = None
 
     def wait(self, timeout: float | None = None) -> int:
@@ -75,7 +79,7 @@ class Forked:
 
     def send_signal(self, number: int) -> None:
         if self.poll() is None:
-            os.kill(self.pid, number)
+            fork_client.send_signal(self.pid, number)
 
     def terminate(self) -> None:
         self.send_signal(signal.SIGTERM)
@@ -89,19 +93,30 @@ def _environment(tree: Path) -> dict[str, str]:
     return dict(os.environ) if tree == TREE else {**os.environ, "PYTHONPATH": f"{tree}{os.pathsep}{TREE}"}
 
 
-def _fork_server(tree: Path) -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    """Return this worker's fork server for a version, starting it if need be. It exits when the socket is closed."""
-    if tree not in _fork_servers:
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        with theirs:
-            command = [sys.executable, "-m", "tests.support.processes.fork_server", str(theirs.fileno())]
-            server = subprocess.Popen(
-                command, cwd=tree, env=_environment(tree), stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()]
-            )
-        _fork_servers[tree] = ours, server
-        atexit.register(server.wait, DEADLINE_S)
-        atexit.register(ours.close)
-    return _fork_servers[tree]
+def fork_server_address(tree: Path = TREE) -> str:
+    """Return the socket of this worker's fork server for a version, starting the server if need be."""
+    tree = tree.resolve()
+    with _starting_server:
+        if tree not in _fork_servers:
+            _fork_servers[tree] = _start_fork_server(tree)
+    return _fork_servers[tree][0]
+
+
+def _start_fork_server(tree: Path) -> tuple[str, subprocess.Popen[bytes]]:
+    directory = mkdtemp(prefix="tapmesh-fork-")
+    address, (lifeline, ours) = f"{directory}/socket", os.pipe()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as requests:
+        requests.bind(address)
+        inherited = (requests.fileno(), lifeline)
+        command = [PYTHON, "-m", "tests.support.processes.fork_server", *map(str, inherited)]
+        server = subprocess.Popen(
+            command, cwd=tree, env=_environment(tree), stdin=subprocess.DEVNULL, pass_fds=inherited
+        )
+    os.close(lifeline)
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    atexit.register(server.wait, DEADLINE_S)
+    atexit.register(os.close, ours)
+    return address, server
 
 
 def forked_cpu_s() -> float:
@@ -127,7 +142,7 @@ def _start(
     environment = _environment(tree)
     stdin, stdout, stderr = streams
     return subprocess.Popen(
-        [sys.executable, "-c", code, *arguments], stdin=stdin, stdout=stdout, stderr=stderr, env=environment, cwd=tree
+        [PYTHON, "-c", code, *arguments], stdin=stdin, stdout=stdout, stderr=stderr, env=environment, cwd=tree
     )
 
 
