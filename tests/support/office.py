@@ -18,7 +18,7 @@ from tests.support.deadline import DEADLINE_S
 COMMAND_ONLY = (
     "board setup|cases credit-top-up|device load|doctor|fiscal status|gateway dead-letters|guest-page run|log |office|"
     "payouts (confirm|erase|cancel .*--not-submitted)|plan|settlement (show|summary)|status|traders verify|"
-    "venue (release|revoke --(list|help|exclude-payouts))|wristband personalise"
+    "venue (release|revoke --(list|help|exclude-payouts))|wristband personalise|join CODE"
 )
 """What the office cannot do. Every page that a test opens is checked for any other command."""
 
