@@ -15,6 +15,7 @@ from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
 from mesh.remedies import (
     ChangeLimits,
     Refusal,
+    Remedy,
     UseNewestRules,
     option,
 )
@@ -30,8 +31,8 @@ from mesh.views.wristbands.reimbursements import cap_left_minor, gross_debit, ne
 class CannotResolve(Refusal):
     """The decision was refused, and nothing was signed."""
 
-    def __init__(self, reason: str) -> None:
-        super().__init__(f"{reason}. Nothing was changed")
+    def __init__(self, *reason: str | Remedy) -> None:
+        super().__init__(*reason, ". Nothing was changed")
 
 
 @dataclass(frozen=True, slots=True)
