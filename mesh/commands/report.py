@@ -14,7 +14,6 @@ from mesh.commands.inspection import PartlyUnreadableStore, print_json
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_source, source_options
-from mesh.commands.sales_table import format_sales
 from mesh.core.csv_export import encode_csv
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
@@ -22,6 +21,7 @@ from mesh.core.text import display_width
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
 from mesh.formatting.labels import format_local_minute, format_time
+from mesh.formatting.sales_table import format_sales
 from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.register_logs import read_journals

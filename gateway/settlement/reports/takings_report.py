@@ -10,10 +10,10 @@ from typing import Final
 
 from gateway.settlement.accounting.takings import ProductTotals, TakingsReport
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
-from mesh.commands.sales_table import format_sales
 from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
+from mesh.formatting.sales_table import format_sales
 from mesh.formatting.table import format_section, join_sections
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.day import AdjustmentGroup
