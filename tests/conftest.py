@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import shutil
 from collections.abc import Callable, Iterator
@@ -10,6 +11,7 @@ import pytest
 from hypothesis import Phase, settings
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.testing.virtual.signatures import shared_verification
 
 pytest.register_assert_rewrite("tests.support")
 
@@ -41,6 +43,21 @@ def pytest_sessionstart() -> None:
 def pytest_collection_finish() -> None:
     """Exclude the collected tests, which live until exit, from garbage collection."""
     freeze_loaded_objects()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _keep_collected_tests_frozen() -> Iterator[None]:
+    """Payouts unfreeze the heap. In pytest's process, every later full collection would then take seconds."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(gc, "unfreeze", lambda: None)
+        yield
+
+
+@pytest.fixture(scope="module")
+def cached_verification() -> Iterator[None]:
+    """Let libsodium verify each valid signature once, however many devices and restarts check it."""
+    with shared_verification():
+        yield
 
 
 @pytest.fixture(scope="session")

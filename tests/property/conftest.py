@@ -11,6 +11,11 @@ pytest.register_assert_rewrite("tests.property.evening")
 POSTGRESQL = pytest.param("postgresql", marks=pytest.mark.full)
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _verify_once(cached_verification):
+    """Many devices and ledgers receive the same entries."""
+
+
 @pytest.fixture(scope="session")
 def postgresql_ledgers(shared_postgres):
     with shared_postgres.new_database() as address:

@@ -2,10 +2,9 @@
 
 import math
 import random
-from functools import cache, partial
+from functools import partial
 from types import SimpleNamespace
 
-import nacl.bindings
 import pytest
 
 from mesh.core.kinds import Lane, Role
@@ -13,6 +12,7 @@ from mesh.replication import events
 from mesh.replication.deferral import BUSY_BATCHES_PER_S, GROUP_INTERVAL_S, DeferredMessages
 from mesh.testing.scenario import LinkQuality
 from mesh.testing.virtual.clock import VirtualClock
+from mesh.testing.virtual.memo import shared_decoding
 from mesh.testing.virtual.network import SimNetwork
 from tests.support.factory import Venue
 from tests.support.replication.network import End, MemoryHost, World
@@ -119,8 +119,7 @@ def percentile(values, percent):
 
 
 @pytest.mark.full
-def test_sale_reaches_300_busy_readers_within_a_second(monkeypatch):
-    monkeypatch.setattr(nacl.bindings, "crypto_sign_open", cache(nacl.bindings.crypto_sign_open))
+def test_sale_reaches_300_busy_readers_within_a_second(monkeypatch, cached_verification):
     add, deferring = DeferredMessages.add, set()
 
     def record_deferral(queue, link_id, message, now):
@@ -129,7 +128,8 @@ def test_sale_reaches_300_busy_readers_within_a_second(monkeypatch):
         return due
 
     monkeypatch.setattr(DeferredMessages, "add", record_deferral)
-    delays = measure_delays(seed=1)
+    with shared_decoding():
+        delays = measure_delays(seed=1)
     assert len(deferring) > 0.9 * READERS, "the readers were not busy when the measurement began"
     assert percentile(delays.sales, 99) < 1.0 and delays.sales[-1] < math.inf
     assert percentile(delays.control, 50) < GROUP_INTERVAL_S / 2 < percentile(delays.sales, 50)
