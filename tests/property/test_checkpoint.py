@@ -16,7 +16,7 @@ from tests.support.devices import checkpoints
 from tests.support.devices.checkpoints import OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
 from tests.support.histories.wristbands import BARS, TILL, VENUE, evenings
 from tests.support.replication.network import runs_of
-from tests.support.tiers import examples
+from tests.support.tiers import costly_examples
 
 NEVER = 10**9
 
@@ -68,7 +68,7 @@ async def play(directory, lives):
 
 
 @given(lifetimes())
-@settings(deadline=None, max_examples=examples(25))  # An example starts seven devices.
+@settings(deadline=None, max_examples=costly_examples(25))  # An example starts seven devices.
 def test_checkpoint_plus_tail_equals_a_full_fold(lives):
     with tempfile.TemporaryDirectory() as scratch:
         running, resumed, folded = run_virtually(play, OBSERVER.write_directory(Path(scratch) / "bar"), lives)

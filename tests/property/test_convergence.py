@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Final
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.core.chain import EntryBatch
@@ -19,6 +19,7 @@ from mesh.core.kinds import Lane, Role
 from mesh.replication.messages import Announce, Digest, Hello
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.replication.network import MemoryHost, Puppet, World, runs_of
+from tests.support.tiers import costly_examples
 
 VENUE: Final = Venue("Convergence")
 BARS: Final = [VENUE.device(f"bar {number}", Role.READER, Role.TILL) for number in range(4)]
@@ -82,6 +83,7 @@ def line_up(world: World) -> None:
 
 @pytest.mark.proves("M3")
 @pytest.mark.proves("S1.15")
+@settings(max_examples=costly_examples())
 @given(SEEDS)
 def test_honest_logs_become_equal_at_every_node(seed: int) -> None:
     world = World(seed)
@@ -99,6 +101,7 @@ def test_honest_logs_become_equal_at_every_node(seed: int) -> None:
 
 @pytest.mark.full
 @pytest.mark.proves("B2")
+@settings(max_examples=costly_examples())
 @given(SEEDS)
 def test_forks_and_pieces_without_beginning_become_equal_proven_and_contested_everywhere(seed: int) -> None:
     """A rogue pushes shuffled batches of up to four branches, of equal or greater height, to random nodes."""
@@ -141,6 +144,7 @@ def grow_branches(world: World) -> list[LogWriter]:
 
 @pytest.mark.full
 @pytest.mark.proves("B2")
+@settings(max_examples=costly_examples())
 @given(SEEDS)
 def test_key_that_was_copied_and_signs_on_at_two_places_is_proven_everywhere_and_stops_nobody(seed: int) -> None:
     world = World(seed)
@@ -161,6 +165,7 @@ def test_key_that_was_copied_and_signs_on_at_two_places_is_proven_everywhere_and
 
 @pytest.mark.full
 @pytest.mark.proves("M4")
+@settings(max_examples=costly_examples())
 @given(SEEDS)
 def test_clone_is_blocked_at_every_node_that_has_both_taps(seed: int) -> None:
     world = World(seed)
@@ -187,6 +192,7 @@ def test_clone_is_blocked_at_every_node_that_has_both_taps(seed: int) -> None:
         assert host.surfaced == [band.card]
 
 
+@settings(max_examples=costly_examples())
 @given(SEEDS)
 def test_nodes_that_hold_the_same_exchange_nothing_but_hellos_and_digests(seed: int) -> None:
     world = World(seed)
@@ -206,6 +212,7 @@ def test_nodes_that_hold_the_same_exchange_nothing_but_hellos_and_digests(seed: 
 
 @pytest.mark.full
 @pytest.mark.proves("B2")
+@settings(max_examples=costly_examples())
 @given(SEEDS)
 def test_fork_right_above_a_bad_signature_travels_on_and_nobody_who_relays_it_is_blamed(seed: int) -> None:
     """Two different entries follow a badly signed one, at which no batch may end."""

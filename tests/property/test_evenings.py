@@ -59,19 +59,20 @@ def check_evening(ledgers, seed, directory, steps):
 @pytest.mark.full
 @pytest.mark.proves("S3.12")
 @pytest.mark.parametrize("seed", [0, 1], ids=["with cash rounding", "without"])
-def test_cash_receipts_and_reports_agree(ledgers, tmp_path, seed):
-    seen = check_evening(ledgers, seed, tmp_path, steps=50)
+def test_cash_receipts_and_reports_agree(postgresql_ledgers, tmp_path, seed):
+    seen = check_evening(postgresql_ledgers, seed, tmp_path, steps=50)
     assert len(SITUATIONS & {*+seen}) > len(SITUATIONS) / 2
 
 
 @pytest.mark.full
+@pytest.mark.proves("S3.12")
 def test_they_agree_in_every_situation(sqlite_ledgers, tmp_path):
-    seeds = (2, 3, 4, 5, 7, 10)  # Together, they reach even the rarest situations.
+    seeds = (2, 3, 7, 10)  # Together, they reach even the rarest situations.
     seen = sum((check_evening(sqlite_ledgers, seed, tmp_path, steps=90) for seed in seeds), Counter())
     assert not SITUATIONS - seen.keys()
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", range(8, 200))
+@pytest.mark.parametrize("seed", range(4, 200))
 def test_they_agree_on_many_evenings(ledgers, tmp_path, seed):
     check_evening(ledgers, seed, tmp_path, steps=120)

@@ -13,14 +13,13 @@ from mesh.limits import DIALS_MAX
 from mesh.replication import overlay_events
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, LINKS_WANTED, ROTATE_S, Overlay
 from tests.support.replication.overlays import SILENCE_S, Overlays
-from tests.support.tiers import examples
+from tests.support.tiers import examples, seed_sweep
 
 MOST = 2 * LINKS_WANTED
 SEEDS = st.integers(0, 2**32)
 
 
-@pytest.mark.parametrize("seed", range(3))
-@pytest.mark.full
+@pytest.mark.parametrize("seed", seed_sweep(range(3), quick=0, in_ci=1))
 def test_300_devices_on_one_network_are_one_graph_of_few_links_and_a_third_of_them_may_go_dark_at_once(
     seed: int,
 ) -> None:

@@ -14,7 +14,7 @@ from mesh.replication.announcements import REMIND_PAUSE_S
 from mesh.replication.messages import BatchMessage, Prune
 from tests.support.factory import LogWriter, Venue
 from tests.support.replication.network import MemoryHost, Puppet, World, runs_of
-from tests.support.tiers import examples
+from tests.support.tiers import costly_examples
 
 VENUE: Final = Venue("Trees")
 BARS: Final = [VENUE.device(f"bar {number}", Role.READER) for number in range(7)]
@@ -48,7 +48,7 @@ def count_sent(world: World, kind: type[object]) -> int:
 
 
 @pytest.mark.proves("M3")
-@settings(max_examples=examples(15))
+@settings(max_examples=costly_examples(15))
 @given(SEEDS)
 @pytest.mark.full
 def test_entries_reach_everybody_over_links_that_come_and_go(seed: int) -> None:
@@ -96,7 +96,7 @@ def push_branch(world: World, host: MemoryHost, log: LogWriter) -> None:
     puppet.leave()
 
 
-@settings(max_examples=examples(25))
+@settings(max_examples=costly_examples(25))
 @given(SEEDS, st.integers(0, 8))
 @pytest.mark.full
 def test_in_a_quiet_mesh_each_entry_enters_each_node_once(seed: int, extra: int) -> None:
@@ -120,7 +120,7 @@ def test_in_a_quiet_mesh_each_entry_enters_each_node_once(seed: int, extra: int)
     assert asked <= 4 * len(world.ends)
 
 
-@settings(max_examples=examples(25))
+@settings(max_examples=costly_examples(25))
 @given(SEEDS, st.integers(0, 8))
 @pytest.mark.full
 def test_trees_become_as_short_as_the_graph_lets_them(seed: int, extra: int) -> None:

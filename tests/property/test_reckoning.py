@@ -24,7 +24,7 @@ from tests.support.settlement.auditor import (
     audit,
     build_views,
 )
-from tests.support.tiers import examples
+from tests.support.tiers import costly_examples
 
 # -- Generated histories --------------------------------------------------------------------------------------------
 
@@ -49,7 +49,7 @@ def build_ledger_report(ledgers, arrived):
 
 @pytest.mark.full
 @pytest.mark.proves("C5")
-@settings(max_examples=examples(50))
+@settings(max_examples=costly_examples(50))
 @given(nights(), st.integers(0, 2**32))
 def test_a_stranger_comes_to_the_books_of_the_settlement_service_and_of_every_device(ledgers, night, seed):
     rng = random.Random(seed)
@@ -62,7 +62,7 @@ def test_a_stranger_comes_to_the_books_of_the_settlement_service_and_of_every_de
     assert_matches_views(books, views)
 
 
-@settings(max_examples=examples(50))
+@settings(max_examples=costly_examples(50))
 @given(nights(), st.integers(0, 2**32))
 def test_a_stranger_and_a_device_that_lack_the_same_entries_say_the_same(night: Night, seed: int) -> None:
     rng = random.Random(seed)

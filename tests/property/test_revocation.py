@@ -41,7 +41,7 @@ from tests.support.histories.wristbands import (
     expect,
 )
 from tests.support.replication.network import MemoryHost, World, runs_of
-from tests.support.tiers import examples
+from tests.support.tiers import costly_examples
 
 Trusted = Callable[[bytes, LogWriter], bool]
 
@@ -116,7 +116,7 @@ def trimmed(evening: Evening, stored: set[bytes]) -> list[LogWriter]:
 
 @pytest.mark.proves("M7")
 @pytest.mark.proves("B2")
-@settings(max_examples=examples(200))
+@settings(max_examples=costly_examples(200))
 @given(st.data())
 @pytest.mark.full
 def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(data: st.DataObject) -> None:
@@ -205,7 +205,7 @@ def books(ledgers, batches):
 
 
 @pytest.mark.proves("M7")
-@settings(max_examples=examples(60))
+@settings(max_examples=costly_examples(60))
 @given(st.data())
 @pytest.mark.full
 def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_readers(ledgers, data):
@@ -246,7 +246,7 @@ def at_risk_by_wristband(report):
 
 @pytest.mark.proves("M7")
 @pytest.mark.proves("B2")
-@settings(max_examples=examples(60))
+@settings(max_examples=costly_examples(60))
 @given(st.integers(0, 2**32))
 @pytest.mark.full
 def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_result(seed: int) -> None:

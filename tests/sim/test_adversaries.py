@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import cache
 
 import pytest
 
@@ -18,7 +17,7 @@ from mesh.testing.scenario import Adversary, Scenario, parse_scenario
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from tests.support.tiers import first_is_quick
+from tests.support.tiers import seed_sweep
 
 SEEDS = (1, 2)
 WITH_ONE = """
@@ -42,14 +41,13 @@ taps_per_s = 1.5
 """
 EVERY_KIND = "\n".join(f"{kind.value} = 1" for kind in Adversary)
 
-pytestmark = pytest.mark.parametrize("seed", first_is_quick(SEEDS))
+pytestmark = pytest.mark.parametrize("seed", seed_sweep(SEEDS, in_ci=1))
 
 
 def scenario_with(kind: Adversary) -> Scenario:
     return parse_scenario(f"{WITH_ONE}{kind.value} = 1\n")
 
 
-@cache
 def simulate_with(kind: Adversary, seed: int) -> World:
     """Simulate one adversary, assert that it attacked without violating an invariant, and return the world."""
     worlds: list[World] = []
@@ -200,8 +198,9 @@ def test_honest_gateway_settles_the_logs_that_another_withholds(seed: int) -> No
     assert sum(gateway.remaining() for gateway in honest) == 0
 
 
-@pytest.mark.full
+@pytest.mark.soak
 def test_all_adversaries_together_violate_no_invariant(seed: int) -> None:
+    """CI runs seed 3, from failed_seeds.toml."""
     outcome: SimulationResult = play(parse_scenario(WITH_ONE + EVERY_KIND), seed)
     assert outcome.violations == ()
     assert {kind.value for kind in Adversary} <= outcome.fired.keys()

@@ -38,9 +38,9 @@ def test_shell_seed_violates_no_invariant(seed: int) -> None:
 
 @pytest.mark.full
 def test_rewording_a_decline_keeps_the_trace_hash(monkeypatch):
-    original, reworded = run_shell(1), []
+    reworded = []
     monkeypatch.setattr(TapRefusal, "staff", property(lambda decline: reworded.append(decline) or "Reworded."))
-    assert run_shell(1).trace_hash == original.trace_hash
+    assert run_shell(1).trace_hash == GOLDEN["1"]
     assert reworded
 
 

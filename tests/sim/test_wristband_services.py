@@ -11,6 +11,7 @@ from mesh.core.kinds import Operation
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.world import World
+from tests.support.tiers import seed_sweep
 
 EVENING: Final = """
 name = "errands"
@@ -41,8 +42,7 @@ reader_lost = 1
 
 
 @pytest.mark.proves("B8", "S1.20")
-@pytest.mark.parametrize("seed", [1, 2, 3])
-@pytest.mark.full
+@pytest.mark.parametrize("seed", seed_sweep([1, 2, 3], quick=0, in_ci=1))
 def test_every_operation_occurs_and_the_ledger_agrees(seed: int) -> None:
     done: Counter[Operation] = Counter()
 

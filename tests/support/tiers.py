@@ -8,20 +8,26 @@ from hypothesis import settings
 SEEDS_IN_CI = 10
 
 
-def seed_sweep(seeds, *, quick=1, keep=()):
-    """Return `seeds` for `parametrize`: the first `quick` unmarked, the rest of ten `full`, and the others `soak`.
+def seed_sweep(seeds, *, quick=1, in_ci=SEEDS_IN_CI, keep=()):
+    """Return `seeds` for `parametrize`: the first `quick` unmarked, up to `in_ci` `full`, and the others `soak`.
 
     CI also runs the seeds in `keep`, such as those that have found a bug.
     """
-    in_ci = {*seeds[:SEEDS_IN_CI], *keep}
+    full = {*seeds[:in_ci], *keep}
     slow = sorted({*seeds, *keep} - {*seeds[:quick]})
-    marked = (pytest.param(seed, marks=pytest.mark.full if seed in in_ci else pytest.mark.soak) for seed in slow)
+    marked = (pytest.param(seed, marks=pytest.mark.full if seed in full else pytest.mark.soak) for seed in slow)
     return [*seeds[:quick], *marked]
 
 
 def examples(count):
     """Scale a property's number of examples in `make test-full` to the current Hypothesis profile."""
     return math.ceil(count * settings().max_examples / settings.get_profile("default").max_examples)
+
+
+def costly_examples(count=100):
+    """Like `examples`, but CI runs at most a quarter of `count`. For examples that simulate a network or a ledger."""
+    is_soak = settings().max_examples > settings.get_profile("default").max_examples
+    return examples(count) if is_soak else min(examples(count), max(SEEDS_IN_CI, count // 4))
 
 
 def first_is_quick(cases):
