@@ -16,11 +16,11 @@ from mesh.shell.service.night import open_holdings
 from mesh.views.night.assemble import night_report
 from tests.support.factory import NOON_MS
 from tests.support.histories.nights import nights
-from tests.support.tiers import examples
+from tests.support.tiers import costly_examples
 
 
 @pytest.mark.full
-@settings(max_examples=examples(25))
+@settings(max_examples=costly_examples(25))
 @given(nights())
 def test_archive_has_the_report_and_the_losses_of_its_ledger(ledgers, night):
     with tempfile.TemporaryDirectory() as scratch:

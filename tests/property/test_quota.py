@@ -1,7 +1,7 @@
 """Quota admission in any order of arrival, on nodes and in the ledger."""
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gateway.settlement_api import OfferedBatch
@@ -25,6 +25,7 @@ from tests.support.replication.quotas import (
     revocation,
     shrink_quotas,
 )
+from tests.support.tiers import costly_examples
 
 SHAPES = st.lists(
     st.tuples(st.sampled_from([Lane.MONEY, *Lane]), st.sampled_from([1, 1, 2, 3, 20])), min_size=8, max_size=24
@@ -66,6 +67,7 @@ def check_node(logs, node):
     check_replica(logs, node.quotas, {log_id: log.height for log_id, log in node.frontier.logs.items()})
 
 
+@settings(max_examples=costly_examples())
 @given(SHAPES, RANDOM)
 def test_verdict_and_everything_within_quota_are_independent_of_order(new_ledger, shapes, random):
     logs, host = write_logs(shapes), World().join(OTHER)
@@ -82,6 +84,7 @@ def test_verdict_and_everything_within_quota_are_independent_of_order(new_ledger
         assert ledger.quotas.all() == [usage for usage in host.node.quotas.all() if usage.logs]
 
 
+@settings(max_examples=costly_examples())
 @given(SHAPES, RANDOM)
 def test_sales_inside_a_cutoff_are_booked_in_any_order(new_ledger, shapes, random):
     sales = [LogWriter(FAULTY, number=50 + number) for number in range(LOGS + 2)]
@@ -97,6 +100,7 @@ def test_sales_inside_a_cutoff_are_booked_in_any_order(new_ledger, shapes, rando
 
 
 @pytest.mark.full
+@settings(max_examples=costly_examples())
 @given(SHAPES, RANDOM)
 def test_replicas_converge_go_quiet_and_fetch_a_later_cutoff(shapes, random):
     world, logs = World(random.getrandbits(32)), write_logs(shapes)

@@ -35,7 +35,6 @@ def desk(tmp_path, new_office, monkeypatch):
         monkeypatch.setattr(
             cli, "connect_office", lambda *_, mdns: DirectoryOffice(venue, lambda: None, desk.ledger_heads)
         )
-        monkeypatch.setattr("mesh.office.payouts.directory.collect_closed_devices", lambda: None)  # Slow in pytest.
         yield desk
 
 
