@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from click.testing import CliRunner
 
 from mesh.bench.festival import programs
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
@@ -11,10 +12,11 @@ from mesh.bench.festival.programs import InvalidMeasurement
 from mesh.bench.festival.run import FestivalBenchmark, prepare_festival
 from mesh.bench.festival.stores import append_tail
 from mesh.bench.festival.table import LINES, Row, format_table
+from mesh.cli import main
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
-from tests.support.processes.commands import LOG, SETTLEMENT, TAPMESH
+from tests.support.processes.commands import LOG, SETTLEMENT
 from tests.support.processes.deployment import ledger_report
-from tests.support.processes.programs import PYTHON, run, run_ok, unwrap
+from tests.support.processes.programs import PYTHON, run_ok, unwrap
 
 SIZE = FestivalSize(sales=1500, readers=10)
 
@@ -70,20 +72,20 @@ def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path, for
 
 
 @pytest.mark.full
-def test_command_reuses_kept_stores_and_refuses_incomplete_ones(tmp_path):
+def test_command_reuses_kept_stores_and_refuses_incomplete_ones(tmp_path, forked_modules):
     size = FestivalSize(sales=1000, readers=5)
     kept = prepare_festival(tmp_path, size, ignore)
-    command = ("bench", "festival", "--sales=1000", "--readers=5", "--keep", tmp_path, "--row=storage", "--json")
+    command = ("bench", "festival", "--sales=1000", "--readers=5", f"--keep={tmp_path}", "--row=storage", "--json")
 
-    result = run(TAPMESH, *command)
+    result = CliRunner().invoke(main, command, catch_exceptions=False)
     tenth, full = json.loads(result.stdout)["sizes"]
     assert (tenth["sales"], full["sales"], list(full["rows"])) == (100, 1000, ["storage"])
     assert f"generating {kept.path}" not in result.stderr
     assert "generating" in result.stderr
 
     (kept.path / "manifest.json").unlink()
-    result = run(TAPMESH, *command)
-    assert result.returncode != 0
+    result = CliRunner().invoke(main, command, catch_exceptions=False)
+    assert result.exit_code != 0
     assert f"{kept.path} is not a complete festival" in unwrap(result.stderr)
 
 
