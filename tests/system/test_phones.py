@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 import shutil
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -37,11 +38,18 @@ __all__ = ["bars", "phone"]  # Fixtures.
 
 WALKS: Final = 20
 DAMAGE: Final = """
-inStore('readonly', at => at('parcels').getAllKeys()).then(async keys => {
-  const key = keys[Math.floor(keys.length / 2)], parcel = new Uint8Array(await get('parcels', key));
-  parcel[parcel.length - 9] ^= 1;
-  await inStore('readwrite', at => at('parcels').put(parcel.buffer, key));
-})
+inStore('readwrite', at => {
+  const listing = at('parcels').getAllKeys();
+  listing.onsuccess = () => {
+    const key = listing.result[Math.floor(listing.result.length / 2)];
+    if (key) at('parcels').get(key).onsuccess = ({ target }) => {
+      const parcel = new Uint8Array(target.result);
+      parcel[parcel.length - 9] ^= 1;
+      at('parcels').put(parcel.buffer, key);
+    };
+  };
+  return listing;
+}).then(keys => keys.length > 0)
 """
 
 
@@ -164,8 +172,8 @@ def test_offline_sales_settle_despite_phone_faults(
             case 1:  # The browser is killed during an exchange.
                 phone.kill()
                 page = phone.open()
-            case 3:
-                page.run(DAMAGE)
+            case 3:  # The phone may not have stored a parcel yet.
+                eventually(partial(page.run, DAMAGE))
             case 4:
                 phone.kill()
                 shutil.rmtree(phone.profile)
