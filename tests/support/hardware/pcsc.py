@@ -6,6 +6,7 @@ vpcd listens on all addresses, so pcscd gets a network namespace and a /run of i
 
 from __future__ import annotations
 
+import os
 import shutil
 import socket
 import subprocess
@@ -27,6 +28,8 @@ from tests.support.processes.programs import eventually
 
 DRIVER = Path("/usr/lib/pcsc/drivers/serial/libifdvpcd.so")
 PORT = 35963
+SERIAL = os.getpid()
+"""Part of each reader's name. Programs claim a name for the whole machine, on which other tests are running."""
 ACR1252U = "ACS ACR1252 Dual Reader PICC"
 ISO_DEP_ATR = bytes.fromhex("3b8180018080")
 NTAG21X_ATR = bytes.fromhex("3b8f8001804f0ca0000003060300030000000068")
@@ -46,7 +49,8 @@ class Pcscd:
         self._configuration.mkdir()
 
     def start(self, name=ACR1252U):
-        lines = f'FRIENDLYNAME "{name}"\nDEVICENAME /dev/null:{PORT:#x}\nLIBPATH {DRIVER}\nCHANNELID {PORT:#x}\n'
+        lines = f'FRIENDLYNAME "{name} ({SERIAL})"\n'
+        lines += f"DEVICENAME /dev/null:{PORT:#x}\nLIBPATH {DRIVER}\nCHANNELID {PORT:#x}\n"
         (self._configuration / "vpcd").write_text(lines if name else "")
         # Without /dev/bus, this pcscd cannot claim the machine's real readers.
         script = "mount -t tmpfs none /run && { [ ! -d /dev/bus ] || mount -t tmpfs none /dev/bus; } && "
@@ -100,7 +104,7 @@ class Slot:
     """One of vpcd's two slots, as an antenna for image files."""
 
     def __init__(self, daemon, number):
-        self._daemon, self._number, self.device = daemon, number, f"pcsc:PICC 00 0{number}"
+        self._daemon, self._number, self.device = daemon, number, f"pcsc:({SERIAL}) 00 0{number}"
 
     @contextmanager
     def presenting(self, path):
