@@ -7,10 +7,13 @@ environment variables and PostgreSQL's `local.conf`.
 import os
 import secrets
 import shutil
+import ssl
 import subprocess
 import tempfile
 import time
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
+from http import HTTPStatus
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import psycopg
@@ -207,9 +210,21 @@ class PatroniCluster(Cluster):
         def find():
             primary = self.primary()
             replicas = [(by_name[name], state) for name, state in primary.query(query) or () if name in by_name]
-            return len(replicas) == 2 and replicas[0][1] == "sync" and (primary, replicas[0][0], replicas[1][0])
+            is_complete = len(replicas) == 2 and replicas[0][1] == "sync" and self._may_be_promoted(replicas[0][0])
+            return is_complete and (primary, replicas[0][0], replicas[1][0])
 
         return poll(find, 3 * DEADLINE_S)  # A former primary recovers and rewinds first.
+
+    def _may_be_promoted(self, node):
+        """Patroni promotes only a replica that etcd lists as synchronous, which it does later than PostgreSQL."""
+        context = ssl.create_default_context(cafile=self.authority)
+        context.load_cert_chain(node.certificate, node.key)
+        api = HTTPSConnection(node.address, node.api_port, timeout=DEADLINE_S, context=context)
+        with node.entered(), suppress(ConnectionError), closing(api):
+            api.request("GET", "/synchronous")
+            with api.getresponse() as response:
+                return response.status == HTTPStatus.OK
+        return False
 
     def start_node(self, node):
         self.start_etcd(node)
