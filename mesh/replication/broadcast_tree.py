@@ -131,7 +131,7 @@ class BroadcastTrees:
         return iter(orphaned)
 
     def _link(self, link: int) -> _PeerDistances:
-        return self._links.get(link) or self._links.setdefault(link, _PeerDistances())
+        return self._links.setdefault(link, _PeerDistances())
 
     def _set_parent(self, link: int, log_id: bytes) -> None:
         self._link(link)

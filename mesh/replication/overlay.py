@@ -297,14 +297,13 @@ class Overlay:
             if now < backoff.next_at or not self._may_dial() or not self._lacks(zone):
                 continue
             ready = self._ready(zone, now)
-            if not ready:
-                continue
             if not self._links and (backoff.misses or zone != self.zone):  # Perhaps client isolation.
                 ready = [candidate for candidate in ready if candidate.is_gateway] or ready
-            fewest = min(candidate.failures for candidate in ready)
+            fewest = min((candidate.failures for candidate in ready), default=0)
             ready = [candidate for candidate in ready if candidate.failures == fewest]
-            backoff.next_at = now + self.jitter(SPREAD_S / 4, SPREAD_S)
-            yield self._choose(self._not_recent(ready, now))
+            if ready:
+                backoff.next_at = now + self.jitter(SPREAD_S / 4, SPREAD_S)
+                yield self._choose(self._not_recent(ready, now))
 
     def _rotate(self, now: float, effects: list[Effect]) -> None:
         if now < self._rotate_at or self._replacement is not None:
@@ -328,8 +327,6 @@ class Overlay:
 
     def _drop_excess(self, effects: list[Effect]) -> None:
         """Close the newest links over capacity. Late discovery can end the exemption of connected peers."""
-        if len(self._links) <= self.links_max:
-            return
         for link_id in self._counted()[self.links_max :]:
             self._drop(link_id, ENOUGH_LINKS, effects)
 
@@ -416,8 +413,6 @@ class Overlay:
 
     def _idle(self, options: Mapping[str, DialCandidate]) -> list[DialCandidate]:
         """Return the candidates that are neither connected nor being dialled."""
-        if not options:
-            return []
         busy = self._nodes() | {link.candidate for link in self._links.values() if link.candidate is not None}
         return [
             c for c in options.values() if c.name not in self._dialling and c.name not in busy and c.node not in busy
@@ -447,7 +442,7 @@ class Overlay:
     def _zone_backoff(self, zone: str) -> ZoneBackoff:
         if len(self._zone_backoffs) >= DISCOVERED_NAMES_MAX:
             self._zone_backoffs.clear()  # Bound memory against forged zone names. At worst a dial happens early.
-        return self._zone_backoffs.get(zone) or self._zone_backoffs.setdefault(zone, ZoneBackoff())
+        return self._zone_backoffs.setdefault(zone, ZoneBackoff())
 
     def _choose(self, options: list[_Choice]) -> _Choice:
         return options[min(int(self.jitter(0, len(options))), len(options) - 1)]

@@ -12,11 +12,6 @@ from mesh.testing.disk import DiskVfs, simulated_disk
 from tests.support.factory import Venue
 
 
-@pytest.fixture(scope="module", autouse=True)
-def _verify_once(cached_verification):
-    """A sweep repeats the same entries for each fault."""
-
-
 @pytest.fixture
 def vfs() -> Iterator[DiskVfs]:
     with simulated_disk() as vfs:

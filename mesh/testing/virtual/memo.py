@@ -10,12 +10,11 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
-from ipaddress import ip_address
 from typing import Final
 
 from mesh.core.acknowledgement import decode_acknowledgement
 from mesh.core.chain import EntryBatch, split_batch, validate_batch
-from mesh.replication import contacts, messages, node
+from mesh.replication import messages, node
 from mesh.replication.messages import Message, decode_message
 from mesh.views.settlement import acknowledgements
 
@@ -62,7 +61,6 @@ def shared_decoding() -> Iterator[None]:
         (node, "split_batch", cache.split),
         (node, "validate_batch", cache.check),
         (messages, "decode_message", _make_cached_decoder()),
-        (contacts, "ip_address", lru_cache(CACHE_SIZE)(ip_address)),
         (acknowledgements, "decode_acknowledgement", lru_cache(CACHE_SIZE)(decode_acknowledgement)),
     ]
     originals = [(module, name, getattr(module, name)) for module, name, _ in patches]
