@@ -31,7 +31,7 @@ demo: environment ## Four bars, a cloned wristband, a courier and idempotent set
 test: environment ## Test every subsystem, in under four minutes on two cores; ARGS='-n0 --pdb' runs serially
 	$(BIN)/python $(PYTEST) $(QUICK_TESTS) $(ARGS)
 
-test-full: environment ## The slower tests: ten seeds per sweep, whole evenings, and properties with five times the examples
+test-full: environment ## The slower tests: ten seeds per sweep, whole evenings, and properties with more examples
 	$(BIN)/python $(PYTEST) -m "(full or hypothesis) and not soak" $(ARGS)
 
 coverage: environment ## Run the tests of `make test`, and report the source that they miss in build/coverage/index.html
