@@ -48,6 +48,10 @@ class Remedy:
         wording.remedy = self
         return with_console_text(wording, self.command(**options).join(terminal.rsplit("{}", 1)))
 
+    def offer(self, words: str) -> str:
+        """Return part of a message that names no command, and so reads the same everywhere."""
+        return self.phrase(words, words)
+
 
 class _PageWording(str):
     __slots__ = ("remedy",)
@@ -119,10 +123,6 @@ class UseNewestRules(Remedy):
     words, action = "venue edit --newest-rules", "switch to the newest accounting rules"
 
 
-class TurnKeysOn(Remedy):
-    words, action = "venue keys on", "turn keyed wristbands on"
-
-
 class RotateKey(Remedy):
     words, action = "venue keys rotate", "rotate the key"
 
@@ -145,6 +145,10 @@ class ShowNight(Remedy):
 
 class WriteOff(Remedy):
     words, action = "night write-off", "write it off"
+
+
+class WriteOffPermanently(Remedy):
+    words, action = "night write-off", "write it off permanently"
 
 
 class CloseFor(Remedy):

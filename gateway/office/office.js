@@ -84,6 +84,7 @@ async function refreshForever() {
 
 signIn();
 addEventListener("hashchange", signIn);
+element("form-error")?.scrollIntoView({ block: "center" });
 element("print")?.addEventListener("click", () => print());
 if (element("sync")) {
   showAge();

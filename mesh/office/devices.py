@@ -14,7 +14,7 @@ from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
-from mesh.core.join import DeviceAssignment, roles_problem
+from mesh.core.join import DeviceAssignment, find_name_holder, roles_problem
 from mesh.errors import LocalError
 from mesh.office.join_codes import InvitationResult, open_office
 from mesh.office.join_server import unused_codes
@@ -24,6 +24,7 @@ from mesh.office.revoke import CannotRemoveOwnManager, resolve_device
 from mesh.office.sign_off import record_retirements
 from mesh.office.state import load_office
 from mesh.office.venue import build_bootstrap
+from mesh.remedies import Refusal, Retire
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.lock import StoreInUse
@@ -61,8 +62,9 @@ async def add_device(venue: Path, device: DeviceAssignment) -> list[InvitationRe
         raise LocalError("choose one of the event's zones")
     if any(same_device_name(name, one.name) for one in unused_codes(authority)):
         raise LocalError(f"{name} already has an unused code. If it is lost, withdraw it and add the device again")
-    if any(same_device_name(name, one.name) for one in authority.active_devices()):
-        raise LocalError(f"{name} is already enrolled. Choose another name, or retire that device first")
+    if holder := find_name_holder(device, authority.active_devices()):
+        retire_it = Retire(holder.fingerprint).offer("retire that device first")
+        raise Refusal(f"{name} is already enrolled. Choose another name, or ", retire_it)
     return await issue_codes(venue, [device])
 
 

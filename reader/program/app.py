@@ -284,7 +284,7 @@ def _report_missing_seller(program: Program) -> None:
 
     def alerts() -> list[Alert]:
         warning = missing_seller_warning(program.device.venue.document())
-        return [] if warning is None else [Alert("seller", warning)]
+        return [] if warning is None else [Alert("seller", str(warning))]
 
     program.device.alerts.add_source(alerts)
     for alert in alerts():

@@ -41,7 +41,7 @@ from mesh.office.revoke import (
 from mesh.office.venue import build_bootstrap
 from mesh.remedies import (
     Revoke,
-    WriteOff,
+    WriteOffPermanently,
 )
 from mesh.shell.devices.key_distribution import KeyRotation
 from mesh.shell.system.files import require_absent, write_new_file
@@ -179,7 +179,7 @@ def retire_command(name: str, venue: Path) -> None:
     )
     report_unpublished(venue)
     if certificate.roles & SELLING:
-        write_off = WriteOff(certificate.fingerprint).command(venue=venue)
+        write_off = WriteOffPermanently(certificate.fingerprint).command(venue=venue)
         echo(f"A night cannot be completed until this device is written off. Run: {write_off}")
     echo(f"To enrol a replacement, keep {certificate.name!r} on your device list and repeat 'venue enrol --from'.")
     revoke = Revoke(certificate.fingerprint).command(venue=venue)

@@ -55,6 +55,7 @@ def closing(visit: Visit) -> Page:
             overview_warnings=[problem for problem in warnings if problem in current.problems],
             night_warnings=[problem for problem in warnings if problem not in current.problems],
             selected={str(device.serial) for device in named},
+            decision=visit.query.get("decision", ""),
             ended={night.number for night in find_nights(views) if night.is_ended},
             last_night=views.closes.last_night(),
             archives=list_exports(visit.venue, _ARCHIVES),

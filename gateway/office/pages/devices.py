@@ -33,6 +33,7 @@ from mesh.office.key_rollout import KeyStatus
 from mesh.office.registry_recovery import confirm_moved
 from mesh.office.revoke import RevocationPreview, read_device_record, resolve_device, revoke
 from mesh.office.state import load_office
+from mesh.remedies import WriteOffPermanently
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.service.notice_text import roles_text
 from mesh.spreadsheets.devices import read_device_list
@@ -162,8 +163,10 @@ def retire_device(form: Submission) -> Done:
         form.confirm("retire_preview.html", button=f"Retire {device.name}", device=device, **roles)
 
     device, _ = trio.run(partial(retire, form.venue, form.text("device"), review=review))
-    links = {"Write it off": "/closing"} if device.roles & SELLING else {}
-    return Done(f"{device.name} is retired. Its name can be used again.", to="/devices", links=links)
+    lines = [f"{device.name} is retired. Its name can be used again."]
+    if device.roles & SELLING:
+        lines.append(WriteOffPermanently(device.fingerprint).offer("Nights wait for it until it is written off."))
+    return Done(*lines, to="/devices")
 
 
 @routes.action("/devices/revoke", "Checking the revocation")

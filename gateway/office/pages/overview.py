@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from gateway.office.buttons import with_buttons
 from gateway.office.handlers import Page, Routes, Visit
 from mesh.dashboard.page import render_page
+from mesh.messages import render
 
 routes = Routes()
 
@@ -12,7 +15,10 @@ routes = Routes()
 @routes.page("/")
 def overview(visit: Visit) -> Page:
     with visit.replica() as replica:
-        return Page("overview.html", dashboard=render_page(replica.report, with_buttons))
+        report = replica.report
+    problems = tuple(replace(problem, text=render(problem.text, {})) for problem in report.problems)
+    report = replace(report, problems=problems, observer=replace(report.observer, is_running=True))
+    return Page("overview.html", dashboard=render_page(report, with_buttons))
 
 
 @routes.page("/sync")

@@ -17,11 +17,12 @@ from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Imported, fetch_claims, open_with_views
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.payouts.payee import format_iban
-from mesh.office.payouts.planning import REASON_TEXTS, Plan
+from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.procedure import Reversal, cancel_run, record_returns
 from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.runs import SHORT_ID_DIGITS, find_runs, short_id, total_minor
 from mesh.office.payouts.selection import ClaimStatus
+from mesh.remedies import ListClaims
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
@@ -70,9 +71,10 @@ def import_claims(form: Submission) -> Done:
 
     with open_with_views(form.venue, use_page=False) as (claims, views):
         imported = claims.import_list(views, data, notes.append, review)
-    competing = imported.statuses[ClaimStatus.COMPETING]
-    warnings = [f"Competing claims: {competing:,}. Show the claims, and choose one per wristband."] if competing else []
-    return Done(*reports.import_lines(imported, dry_run=False), *warnings)
+    lines = list(reports.import_lines(imported, dry_run=False))
+    if competing := imported.statuses[ClaimStatus.COMPETING]:
+        lines.append(ListClaims().offer(f"Competing claims: {competing:,}. Choose one per wristband."))
+    return Done(*lines)
 
 
 @routes.action("/payouts/claims", "Reading the claims")
@@ -104,7 +106,7 @@ def decide(form: Submission) -> Done:
 @routes.action("/payouts/run", "Preparing the payout run")
 def run(form: Submission) -> Done | Page:
     labels = {method.name.lower(): label for method, label in reports.METHOD_LABELS.items()}
-    context = {"methods": labels, "reasons": REASON_TEXTS, "rows_max": _ROWS_SHOWN_MAX}
+    context = {"methods": labels, "describe_hold": reports.describe_hold, "rows_max": _ROWS_SHOWN_MAX}
 
     def review(plan: Plan) -> bool:
         if can_sign := bool(plan.payments) and not plan.obstacles:

@@ -21,6 +21,8 @@ from mesh.office.seller import vat_number_warning
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.state import load_office
 from mesh.office.venue import read_config
+from mesh.remedies import advise
+from mesh.views.config.seller import missing_seller_warning
 from mesh.views.config.setting_types import Setting
 from mesh.views.config.settings import settings_in
 from mesh.views.membership.chip_keys import KeySettings
@@ -128,13 +130,14 @@ def upgrade_rules(form: Submission) -> Done:
 
 def _apply(form: Submission, change: SettingsChange) -> Done:
     result = trio.run(change_settings, form.venue, change)
+    lines = list(result.notes)
     if result.pin:
-        return Done(f"Manager's PIN, to replace a wristband without its code: {result.pin}. Write it down now.", _SAVED)
+        lines.append(f"Manager's PIN, to replace a wristband without its code: {result.pin}. Write it down now.")
     if "vat_number" in change.typed and (warning := vat_number_warning(result.config.vat_number)):
-        return Done(warning, _SAVED)
-    if result.notes:
-        return Done(" ".join(result.notes), _SAVED)
-    return Done(_SAVED if result.has_changed else "The settings are unchanged.")
+        lines.append(warning)
+    if warning := missing_seller_warning(result.config):
+        lines.append(advise("WARNING: ", warning, "."))
+    return Done(*lines, _SAVED if result.has_changed else "The settings are unchanged.")
 
 
 @routes.action("/settings/keys", "Sending the wristband keys")

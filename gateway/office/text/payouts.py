@@ -12,6 +12,7 @@ from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.entries.bank_payout import PayoutMethod
 from mesh.formatting.table import format_section, format_table, join_sections
+from mesh.messages import capitalise
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Fetched, Imported
 from mesh.office.payouts.payee import format_iban
@@ -55,8 +56,8 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ),
     Hold.OVERDRAWN: "The next run pays what is left.",
     ClaimHold.COMPETING: ListClaims().phrase("See '{} --competing', then use 'tapmesh payouts choose'.", "Choose one."),
-    ClaimHold.UNKNOWN_WRISTBAND: "Sync the office, or reject the claim.",
-    ClaimHold.REPLACED_WRISTBAND: (
+    ClaimHold.UNKNOWN_WRISTBAND: ListClaims().offer("Sync the office, or reject the claim."),
+    ClaimHold.REPLACED_WRISTBAND: ListClaims().offer(
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
         "or 'choose' a claim that you know is the guest's."
     ),
@@ -104,13 +105,17 @@ def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency
     return format_table([(label, f"{count:,}", currency.format(total)) for label, count, total in rows], "<>")
 
 
+def describe_hold(reason: Reason) -> str:
+    return advise(capitalise(REASON_TEXTS[reason]), ". ", _REMEDIES[reason])
+
+
 def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list[str]:
     """List wristbands under each reason, with its remedy."""
     lines = []
-    for reason, text in REASON_TEXTS.items():
+    for reason in REASON_TEXTS:
         if group := [one for one in held if reason in one.reasons]:
             rows = [(wristband_number(one.wristband), currency.format(one.amount_minor)) for one in group]
-            lines.append(advise(f"  {text[0].upper()}{text[1:]}. ", _REMEDIES[reason]))
+            lines.append(advise("  ", describe_hold(reason)))
             lines += (f"    {row}" for row in format_table(rows[:_HELD_SHOWN_MAX], "<>"))
             if (more := len(rows) - _HELD_SHOWN_MAX) > 0:
                 lines.append(advise(f"    and {more:,} more", option("; --json lists all")))

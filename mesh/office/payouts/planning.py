@@ -17,7 +17,7 @@ from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.office.payouts.sepa_text import has_sepa_spelling
-from mesh.remedies import EndEvent, ShowNight, UseNewestRules, advise
+from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.completeness import awaited_devices, measure_nights
@@ -148,7 +148,8 @@ def _find_obstacles(holdings: Holdings) -> Iterator[str]:
     if obstacle := signing_obstacle(holdings):
         yield obstacle
     if not has_ledger(views):
-        yield "the event has no settlement service, which bank payouts need. Enrol one, and a gateway"
+        sync = Publish().phrase(", and a gateway", " and a gateway, or sync if this office was restored")
+        yield advise("the event has no settlement service, which bank payouts need. ", Enrol().offer("Enrol one"), sync)
     if views.closes.last_night() is None:
         yield advise("the event has not ended. After the last night, ", EndEvent())
     if awaited := awaited_devices(measure_nights(holdings, find_nights(views))):

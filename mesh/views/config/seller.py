@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from mesh.messages import _
+from mesh.remedies import advise, option
 from mesh.views.config.document import VenueConfig
 from mesh.views.config.settings import settings_in
 
@@ -29,10 +30,8 @@ def missing_seller_warning(config: VenueConfig | None) -> str | None:
     # Another office may have set a foreign VAT number concurrently, or run an older version.
     stated = {field: getattr(config, field) for field in SELLER_OPTIONS}
     stated["vat_number"] = (config.vat_number or "").startswith("FR")
-    missing = ", ".join(option for field, option in SELLER_OPTIONS.items() if not stated[field])
-    if not missing:
+    if not (missing := [setting for setting in settings_in("seller") if not stated[setting.key]]):
         return None
-    return (
-        "receipts lack seller details that French law requires. At the office, run 'tapmesh venue edit' with "
-        f"{missing}, and publish the change"
-    )
+    flags, labels = ", ".join(one.option for one in missing), ", ".join(one.label for one in missing)
+    step = option(f"At the office, run 'tapmesh venue edit' with {flags}, and publish the change", f"Fill in: {labels}")
+    return advise("receipts lack seller details that French law requires. ", step)

@@ -11,6 +11,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.core.text import format_list
+from mesh.remedies import advise, option
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus, PresenceSection
 from mesh.views.night.report import Gateway, Presence, Problem, Severity
@@ -81,8 +82,9 @@ def _observer_problem(
     if last_ms is not None:
         effect += f" Last contact with another device: {wording.clock(last_ms)}."
     if live is None:
-        code, text = "observer_stopped", f"{own.name} is not running, {effect}"
-        remedy = "Start it, or get this report from a running gateway."
+        # An office that serves pages is running, but closes its manager for each change.
+        code, text = "observer_stopped", advise(option(f"{own.name} is not running", "Sync is paused"), ", ", effect)
+        remedy = option("Start it, or get this report from a running gateway.", "It resumes by itself.")
     elif any(upstream.get("omitted") for upstream in live.get("upstreams") or ()):
         code, text = "observer_metered", f"{own.name} has a metered uplink, so this report lacks other sites' sales."
         remedy = "Get this report from the ledger or the office before you act on anything about other sites."

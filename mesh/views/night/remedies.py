@@ -8,7 +8,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name
-from mesh.remedies import CloseFor, Remedy, ShowCase, ShowNight, WriteOff
+from mesh.remedies import CloseFor, Remedy, ShowCase, ShowNight, WriteOff, WriteOffPermanently
 
 LOAD_REVOKED: Final = "load its directory at the office with 'tapmesh device load', and move its cutoff"
 
@@ -32,7 +32,7 @@ class Remedies:
 
     def write_off(self, devices: Iterable[DeviceCertificate], night: int | None) -> str:
         """Without a night, the devices are written off for good."""
-        remedy = WriteOff(*map(self._argument, devices), night=night)
+        remedy = (WriteOffPermanently if night is None else WriteOff)(*map(self._argument, devices), night=night)
         return at_office(remedy, "write them off" if len(remedy.subjects) > 1 else None)
 
     def close_for(self, device: DeviceCertificate, night: int) -> str:

@@ -47,7 +47,8 @@ class Verdict:
     def problems(self, wording: Wording, remedies: Remedies) -> Iterator[Problem]:
         if not self.progress.devices:
             text = "This device has no record of any reader or till."
-            remedy = Enrol().phrase(f"Enrol them, and {at_office(Publish())}", "Enrol them.")
+            sync = Publish().phrase("and run at the office: {}", "or sync if this office was restored.")
+            remedy = advise(Enrol().offer("Enrol them, "), sync)
             yield Problem("no_bars", Severity.BLOCKING, "", text, remedy)
         for number in (one.night.number for one in self.earlier if not one.is_complete):
             text, remedy = f"Night {number} is still incomplete.", advise("To see why, ", remedies.show(number))

@@ -252,6 +252,7 @@ def test_refused_and_left_out_payouts_name_controls_and_have_buttons(desk):
         page = browser.submit(page, "/payouts/export", holder="Fest", iban=IBAN)
         assert "Left out and cancelled" in page.text and buttons(page) == ["/payouts#claims"]
         assert buttons(browser.submit(page, "/payouts/export")) == ["/payouts#sign"]
+        assert buttons(browser.submit(page, "/payouts/run")) == ["/payouts#claims"]
 
 
 @pytest.mark.full

@@ -14,7 +14,7 @@ from gateway.office.pages import ROUTES
 from gateway.office.progress import describe_failure
 from mesh.cli import main
 from mesh.errors import LocalError
-from mesh.remedies import EndEvent, Remedy, Revoke, WriteOff, advise, option
+from mesh.remedies import CloseFor, EndEvent, Remedy, Revoke, WriteOff, advise, option
 from mesh.views.night.remedies import Remedies, at_office
 from mesh.views.night.report import Problem, Severity
 from tests.support.paths import TREE
@@ -40,6 +40,7 @@ def test_every_remedy_has_a_command_and_a_page(remedy):
         (Revoke(), "/devices#enrolled"),
         (at_office(EndEvent(night=2)), "/closing?night=2"),
         (WriteOff('A&"B', night=1), "/closing?device=A%26%22B&amp;night=1"),
+        (CloseFor("A", night=1), "/closing?decision=closed&amp;device=A&amp;night=1"),
         (WriteOff("A", "B", night=1), "/closing?night=1"),
     ],
 )

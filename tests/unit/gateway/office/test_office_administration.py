@@ -177,3 +177,28 @@ def test_page_retires_a_device_that_only_the_logs_know(browser, venue):
         certificate.unlink()  # As if another office had enrolled it.
         preview = browser.submit(page, "/devices/retire")
     assert "Bar A is retired" in browser.confirm(preview).text
+
+
+@pytest.mark.full
+def test_buttons_lead_from_a_taken_name_to_a_permanent_write_off(browser, venue):
+    enrol(venue, "Bar A")
+    refused = browser.submit(browser.get("/devices"), "/devices/add", name="bar a", role="reader")
+    remove = browser.get(re.search(r'remedy-button" href="(.*?)"', refused.html)[1])
+    retired = browser.confirm(browser.submit(remove, "/devices/retire"))
+    (link,) = (link for link in retired.links if link.startswith("/closing?"))
+    assert link in browser.wait_for("/", "is retired, but").links
+    preview = browser.submit(browser.get(link), "/closing/sign-off")
+    assert "Written off permanently: Bar A" in browser.confirm(preview).text
+
+
+@pytest.mark.full
+def test_running_office_does_not_ask_to_be_started(browser, venue):
+    with browser.office.sync.paused():
+        enrol(venue, "Bar A")
+        for path in ("/", "/closing"):
+            assert "not running" not in browser.wait_for(path, "Sync is paused, so this report").text
+
+
+def test_french_reporting_warns_of_missing_seller_details(browser):
+    saved = browser.submit(browser.get("/settings"), "/settings/venue", fiscal="fr", seller_name="Fest SARL")
+    assert "French law requires. Fill in: Seller's address, SIRET (France), VAT number." in saved.text
