@@ -154,4 +154,7 @@ def change_keys(form: Submission) -> Done:
     step = key_rollout.roll_out(venue, advance, lambda: bool(form.sync()))
     if not step.is_complete:
         raise LocalError(describe_waiting(step.status, pending))
-    return Done(f"Keyed wristbands: {describe_setting(step.status.settings)}.", *key_warnings(step.status, venue))
+    summary = f"Keyed wristbands: {describe_setting(step.status.settings)}."
+    if form.text("step") == "rotate":
+        summary += f" The new key is active. Rotations left: {step.status.rotations_left}."
+    return Done(summary, *key_warnings(step.status, venue))
