@@ -23,7 +23,7 @@ from mesh.core.certificate import parse_venue_root
 root, batches = pickle.load(sys.stdin.buffer)
 ledger = SqliteLedger(pathlib.Path(sys.argv[1]), parse_venue_root(root))
 ledger.accept([OfferedRun(*batch) for batch in batches])
-print(len({entry.reason for entry in ledger.reports.set_aside(1000)}))
+print(len({entry.reason for entry in ledger.set_aside(1000)}))
 ledger.close()
 """
 
