@@ -30,12 +30,7 @@ from mesh.shell.system.files import write_new_file
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import Scope, find_scope
 from mesh.views.register import z_report
-from mesh.views.register.sales import (
-    COLUMNS,
-    SalesGroup,
-    format_plain_amount,
-    sales_rows,
-)
+from mesh.views.register.sales import COLUMNS, SalesGroup, format_plain_amount, sales_rows
 from mesh.views.reports.journals import JournalSource, RegisterJournal, RegisterJournals, ReportedDay, build_journals
 from mesh.views.reports.labels import cashier_label, product_title, rate_title, register_labels
 from mesh.views.sales.totals import SalesTotal

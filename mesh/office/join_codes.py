@@ -25,10 +25,7 @@ from mesh.core.device_name import same_device_name
 from mesh.core.join_code import SECRET_BYTES, JoinCode, issue_welcome, secret_digest, welcome_pin, welcome_venue
 from mesh.errors import LocalError
 from mesh.limits import JOIN_SHEET_BYTES_MAX, JOIN_SHEETS_MAX
-from mesh.remedies import (
-    Refusal,
-    option,
-)
+from mesh.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file

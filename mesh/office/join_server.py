@@ -22,10 +22,7 @@ from mesh.core.join_guard import GuardAction, JoinGuard
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.office.join_codes import JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
-from mesh.remedies import (
-    Refusal,
-    option,
-)
+from mesh.remedies import Refusal, option
 from mesh.shell.identity.authority import Authority
 from mesh.shell.join.discovery import announce_office
 from mesh.shell.join.stream import ConnectionLost, JoinStream, office_context

@@ -29,10 +29,7 @@ from mesh.office.lists import (
     stranded_stock_warnings,
 )
 from mesh.office.state import OfficeState, load_office
-from mesh.remedies import (
-    PublishPrices,
-    Refusal,
-)
+from mesh.remedies import PublishPrices, Refusal
 from mesh.spreadsheets.prices import PriceRow, TaxRules, read_prices
 from mesh.spreadsheets.staff import StaffRow, read_staff
 from mesh.spreadsheets.stock import read_stock

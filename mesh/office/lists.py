@@ -26,10 +26,7 @@ from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX
 from mesh.office.manager import open_manager
 from mesh.office.state import OfficeState
-from mesh.remedies import (
-    DeliverStock,
-    advise,
-)
+from mesh.remedies import DeliverStock, advise
 from mesh.shell.devices.device import require_edit_quota
 from mesh.spreadsheets.prices import PriceRow
 from mesh.spreadsheets.staff import StaffRow

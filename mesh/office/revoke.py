@@ -29,13 +29,7 @@ from mesh.errors import LocalError
 from mesh.limits import REVOCATION_NUMBER_MAX
 from mesh.office.cutoff.effect import CutoffEffect, preview_cutoff
 from mesh.office.cutoff.history import DeviceHistory
-from mesh.office.cutoff.plan import (
-    Cutoff,
-    CutoffPlan,
-    CutoffPreset,
-    CutoffRequest,
-    plan_cutoff,
-)
+from mesh.office.cutoff.plan import Cutoff, CutoffPlan, CutoffPreset, CutoffRequest, plan_cutoff
 from mesh.office.device_history import read_history
 from mesh.office.join_codes import open_office
 from mesh.office.key_rollout import KeyStatus, key_status
@@ -43,21 +37,10 @@ from mesh.office.manager import open_manager
 from mesh.office.payouts.runs import released_payouts_beyond, short_id
 from mesh.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.office.venue import NotIssued
-from mesh.remedies import (
-    Publish,
-    Refusal,
-    ShowDevices,
-    option,
-)
+from mesh.remedies import Publish, Refusal, ShowDevices, option
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import KeyRotation, rotate
-from mesh.shell.identity.authority import (
-    AUTHORITY_DIRECTORY,
-    ROOT_KEY_FILE,
-    Authority,
-    find_device,
-    open_authority,
-)
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, find_device, open_authority
 from mesh.shell.identity.restore_detection import was_copied
 from mesh.views.config.document import VenueConfig
 

@@ -13,13 +13,7 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.decisions import blocking_conflicts
-from mesh.views.wristbands.payouts import (
-    PayoutState,
-    SignedPayout,
-    has_rivals,
-    in_doubt_minor,
-    rivals_of,
-)
+from mesh.views.wristbands.payouts import PayoutState, SignedPayout, has_rivals, in_doubt_minor, rivals_of
 from mesh.views.wristbands.reissues import outgoing_reissues, paid_before_reissue_minor, record_after_reissue
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.statement import (

@@ -15,13 +15,7 @@ import pytest
 
 from tests.support.network.lan import may_make_namespaces
 from tests.support.processes.launchers import install_command
-from tests.support.processes.manual import (
-    ADDRESSES,
-    DOCS,
-    PAGES,
-    Machines,
-    blocks,
-)
+from tests.support.processes.manual import ADDRESSES, DOCS, PAGES, Machines, blocks
 
 
 @contextmanager

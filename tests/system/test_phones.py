@@ -17,15 +17,7 @@ import pytest
 
 from mesh.shell.service.program import ACCESS_POINT
 from tests.support.backends.example_receiver import Shop, shop
-from tests.support.couriers.phones import (
-    PLACES,
-    Phone,
-    bars,
-    done_at,
-    phone,
-    start_reader,
-    until_headline,
-)
+from tests.support.couriers.phones import PLACES, Phone, bars, done_at, phone, start_reader, until_headline
 from tests.support.network.lan import INTERFACE, Lan
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, VENUE
 from tests.support.processes.deployment import enrol, ledger_report, load_bootstrap_bundle

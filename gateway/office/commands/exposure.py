@@ -14,10 +14,7 @@ from gateway.office.commands.plan import split_assignment, with_readers
 from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.limits import PLAN_BYTES_MAX
-from mesh.office.exposure import (
-    WRISTBANDS_MAX,
-    estimate_exposure,
-)
+from mesh.office.exposure import WRISTBANDS_MAX, estimate_exposure
 from mesh.office.planning.draft import CloneAssumptions, PlanDraft
 from mesh.office.planning.exposure_plot import save_plot
 from mesh.office.planning.exposure_report import as_json, show

@@ -39,10 +39,7 @@ from mesh.office.revoke import (
     rotate_bundle_key,
 )
 from mesh.office.venue import build_bootstrap
-from mesh.remedies import (
-    Revoke,
-    WriteOffPermanently,
-)
+from mesh.remedies import Revoke, WriteOffPermanently
 from mesh.shell.devices.key_distribution import KeyRotation
 from mesh.shell.system.files import require_absent, write_new_file
 

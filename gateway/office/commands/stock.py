@@ -15,10 +15,7 @@ from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.formatting.table import format_table
 from mesh.limits import STOCK_CSV_BYTES_MAX
-from mesh.office.list_import import (
-    DeliveryPreview,
-    import_delivery,
-)
+from mesh.office.list_import import DeliveryPreview, import_delivery
 from mesh.office.state import load_office
 
 

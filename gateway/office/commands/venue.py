@@ -30,13 +30,7 @@ from mesh.formatting.labels import describe_device, format_entries
 from mesh.formatting.table import format_table
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.office.settings import SettingsChange, change_settings, create_event
-from mesh.office.venue import (
-    accept_response,
-    build_bootstrap,
-    enrol,
-    read_config,
-    repeat_response,
-)
+from mesh.office.venue import accept_response, build_bootstrap, enrol, read_config, repeat_response
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.service.notice_text import roles_text

@@ -13,11 +13,7 @@ from mesh.entries.case_decision import CaseAction
 from mesh.formatting.labels import format_time, money_format, operation_label
 from mesh.formatting.table import format_table
 from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
-from mesh.remedies import (
-    ChangeLimits,
-    ShowCase,
-    advise,
-)
+from mesh.remedies import ChangeLimits, ShowCase, advise
 from mesh.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.risk import Risk

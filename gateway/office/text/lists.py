@@ -9,11 +9,7 @@ from mesh.core.currency import Currency
 from mesh.core.device_name import folded_name
 from mesh.core.text import format_count
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.office.list_import import (
-    DeliveryPreview,
-    PricePreview,
-    StaffPreview,
-)
+from mesh.office.list_import import DeliveryPreview, PricePreview, StaffPreview
 from mesh.office.state import OfficeState
 from mesh.views.config.document import VenueConfig
 from mesh.views.lists.catalogue import product_name

@@ -26,12 +26,7 @@ from mesh.office.cutoff.history import HistoryEntry
 from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options, naming_entries
 from mesh.office.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
 from mesh.office.revoke import DeviceRecord, RevocationPreview
-from mesh.remedies import (
-    ListCases,
-    Publish,
-    advise,
-    option,
-)
+from mesh.remedies import ListCases, Publish, advise, option
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.top_up_voids import is_top_up_void
 

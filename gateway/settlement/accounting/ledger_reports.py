@@ -18,9 +18,7 @@ from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.missing_taps import find_missing_taps
 from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.posted_amounts import WristbandHistory
-from gateway.settlement.accounting.rebuild import (
-    has_current_stock,
-)
+from gateway.settlement.accounting.rebuild import has_current_stock
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.sales_journal import SalesJournalReader

@@ -24,11 +24,7 @@ from mesh.entries.fields import KIND
 from mesh.entries.table import validation_error
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.views.night.scope import Scope
-from mesh.views.night.shifts import (
-    POSTED_KINDS,
-    RegisterShift,
-    register_shifts,
-)
+from mesh.views.night.shifts import POSTED_KINDS, RegisterShift, register_shifts
 from mesh.views.sales.log_order import money_logs
 
 _VALIDATED_ON_ARRIVAL: Final = frozenset({Kind.TAP, Kind.SALE})

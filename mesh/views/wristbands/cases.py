@@ -21,12 +21,7 @@ from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
-from mesh.remedies import (
-    ListCases,
-    Refusal,
-    ShowWristband,
-    option,
-)
+from mesh.remedies import ListCases, Refusal, ShowWristband, option
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import (
     ConflictBranches,

@@ -17,12 +17,7 @@ from mesh.entries.aborted_credit import decode_aborted_credit
 from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.tap_body import TapValues, decode_abort, decode_tap, decode_taps
-from mesh.entries.tap_validation import (
-    TapRejection,
-    TapValidation,
-    VoidOrReissue,
-    validate_taps,
-)
+from mesh.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue, validate_taps
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError
@@ -36,9 +31,7 @@ from mesh.views.wristbands.packed_transactions import (
     contains_field,
     may_fork,
 )
-from mesh.views.wristbands.reissues import (
-    record_after_reissue,
-)
+from mesh.views.wristbands.reissues import record_after_reissue
 from mesh.views.wristbands.state import POSITION, AbortRef, WristbandState
 
 _TAP: Final = int(Kind.TAP)

@@ -6,11 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from mesh.core.chain import Genesis, KnownHead
-from mesh.entries.tap_validation import (
-    LogAuthor,
-    abort_applies,
-    author_of,
-)
+from mesh.entries.tap_validation import LogAuthor, abort_applies, author_of
 from mesh.entries.transaction import Transaction
 from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import ReimbursementClaim

@@ -13,11 +13,7 @@ from mesh.core.device_name import folded_name
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.remedies import (
-    ShowCase,
-    ShowWristband,
-    option,
-)
+from mesh.remedies import ShowCase, ShowWristband, option
 from mesh.views.wristbands.account import Basis, WristbandAccount, describe_fork, index_by_record_read, walk_branch
 from mesh.views.wristbands.cases import (
     Branch,

@@ -12,13 +12,7 @@ from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
-from mesh.remedies import (
-    ChangeLimits,
-    Refusal,
-    Remedy,
-    UseNewestRules,
-    option,
-)
+from mesh.remedies import ChangeLimits, Refusal, Remedy, UseNewestRules, option
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, branch_choices, branch_name, read_tap

@@ -20,9 +20,7 @@ from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
-from mesh.entries.tap_validation import (
-    TapRejection,
-)
+from mesh.entries.tap_validation import TapRejection
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import decode_record, is_parent, record_hash
 from mesh.errors import PeerError
@@ -34,16 +32,9 @@ from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.views.wristbands.history import TapRecords
 from mesh.views.wristbands.ingest import TapListener, WristbandIngest
 from mesh.views.wristbands.opened_logs import OpenedLogs
-from mesh.views.wristbands.packed_transactions import (
-    PACKED,
-    canonical_form,
-)
+from mesh.views.wristbands.packed_transactions import PACKED, canonical_form
 from mesh.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
-from mesh.views.wristbands.reissues import (
-    find_duplicate_reissues,
-    find_predecessors,
-    paid_before_reissue_minor,
-)
+from mesh.views.wristbands.reissues import find_duplicate_reissues, find_predecessors, paid_before_reissue_minor
 from mesh.views.wristbands.risk import assess_at_reader
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.state import POSITION, WristbandState

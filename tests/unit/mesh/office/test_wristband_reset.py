@@ -4,14 +4,7 @@ import pytest
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.bank_payout import (
-    BankPayout,
-    PayoutMethod,
-    PayoutRef,
-    PayoutReversal,
-    ReversalReason,
-    split_release,
-)
+from mesh.entries.bank_payout import BankPayout, PayoutMethod, PayoutRef, PayoutReversal, ReversalReason, split_release
 from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.office.wristband_reset import ResetPolicy
