@@ -41,7 +41,7 @@ DOCUMENT: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CAR
 LOGS: Final = 100
 """Number of reader logs. Half are stored beforehand and half are replicated."""
 _FREQUENT_CHECKPOINT_ENTRIES: Final = SYSTEM_RUNTIME.checkpoint_entries // BULK_FACTOR
-"""With this setting, checkpoints are as frequent during replication as they normally are without it."""
+"""Few enough that the next checkpoint is due as soon as one is written."""
 
 
 @dataclass(frozen=True, slots=True)

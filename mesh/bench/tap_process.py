@@ -239,6 +239,8 @@ async def sell(job: ReaderJob) -> None:
         vfs=FLASH_VFS if job.flash else None, in_thread=threads, checkpoint_entries=job.checkpoint_entries
     )
     async with open_device(Path(job.directory), surroundings=surroundings) as device, trio.open_nursery() as nursery:
+        # Frequent checkpoints must begin at once: a short replication could end during the wait.
+        device.checkpoints.waits_for_lull = job.checkpoint_entries >= SYSTEM_RUNTIME.checkpoint_entries
         hardware, pauses = BenchHardware(threads), GcPauseTimer()
         recorder = LatencyRecorder(surroundings.monotonic_us, lambda: pauses.total_us)
         venue = (KeyedVenue if job.is_keyed else VenueViews)(device.views, partial(author_name, device))

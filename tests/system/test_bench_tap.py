@@ -5,6 +5,8 @@ import pytest
 from mesh.bench.tap import TapWorkload, measure_tap
 from reader.chips.timing import Chip, whole_tap
 
+pytestmark = pytest.mark.usefixtures("forked_modules")
+
 
 @pytest.mark.parametrize(
     ("chip", "is_keyed"), [(Chip.NTAG213, False), (Chip.NTAG424, False), (Chip.NTAG424, True), (Chip.ISO_DEP, False)]

@@ -50,6 +50,7 @@ class Checkpointer:
         self._is_saving = False
         self._attempted = trio.Event()
         self.begun = self.written = 0
+        self.waits_for_lull = True
 
     def note_progress(self) -> None:
         """Wake the task if enough entries have been folded."""
@@ -72,7 +73,8 @@ class Checkpointer:
         while True:
             if self._failure is None:
                 await self._due.wait()
-                await self._wait_for_lull()
+                if self.waits_for_lull:
+                    await self._wait_for_lull()
             else:
                 await trio.sleep(_RETRY_S)
             await self._priority.yield_to_tap()
