@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -30,6 +30,7 @@ from mesh.office.lists import (
 )
 from mesh.office.state import OfficeState, load_office
 from mesh.remedies import PublishPrices, Refusal
+from mesh.spreadsheets.grid import Note
 from mesh.spreadsheets.prices import PriceRow, TaxRules, read_prices
 from mesh.spreadsheets.staff import StaffRow, read_staff
 from mesh.spreadsheets.stock import read_stock
@@ -39,7 +40,6 @@ from mesh.views.lists.bar_names import BarNames
 from mesh.views.lists.price_review import PriceReview, review_prices
 
 PRICES_GROUP: Final = "tapmesh.prices"
-Note: TypeAlias = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True)
