@@ -64,9 +64,15 @@ class Festival:
     def from_ledger(self, *options):
         return self.statements("--from", self.ledger, "--no-mdns", *options)
 
-    def until_complete(self, *letters):
-        expected = {f"Bar {letter}" for letter in letters}
-        eventually(lambda: {bar["name"] for bar in night(self.gate)["devices"] if bar["is_complete"]} >= expected)
+    def until_complete(self, number, *letters):
+        """A close may reach the ledger after the gateway has seen the bar's last sale settle, so wait for both."""
+
+        def complete_bars(directory):
+            report = night(directory)
+            return {(report["night"], bar["name"]) for bar in report["devices"] if bar["is_complete"]}
+
+        expected = {(number, f"Bar {letter}") for letter in letters}
+        eventually(lambda: all(complete_bars(directory) >= expected for directory in (self.gate, self.ledger)))
 
     def due(self, trader, *nights):
         return sum(self.books[trader, number] for number in nights)
@@ -102,11 +108,11 @@ def first_night(festival):
         bar.request(f"count {counted}", "report")
     for bar in (a, b, c):
         bar.request("close", "closed")
-    festival.until_complete("A", "B")
+    festival.until_complete(1, "A", "B")
     early = festival.from_ledger("--night", "1")
     stop(c.program)
     c.start(festival.peer)
-    festival.until_complete("A", "B", "C")
+    festival.until_complete(1, "A", "B", "C")
     assert ledger_report(festival.ledger)["conflicts"]
     return early
 
@@ -127,7 +133,7 @@ def second_night(festival):
         bar.request(f"count {counted}", "report")
     for bar in (a, b, c):
         bar.request("close", "closed")
-    festival.until_complete("A", "B", "C")
+    festival.until_complete(2, "A", "B", "C")
 
 
 @pytest.mark.full
