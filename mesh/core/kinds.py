@@ -110,6 +110,8 @@ class Kind(IntEnum):
     """A manager's record of a payment to or from a trader, or its cancellation; control lane."""
     TRADER_STATEMENT = 52
     """The number and totals of a statement that a manager issued to a trader; control lane."""
+    MANAGER_ADJUSTMENT = 54
+    """A manager's transfer between a wristband, a bar or trader, and the venue, with its reason; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

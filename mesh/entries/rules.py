@@ -28,7 +28,9 @@ RULES_BANK_PAYOUTS: Final = 4
 """Adds the rules of :mod:`mesh.views.wristbands.payouts`."""
 RULES_REISSUE_CODE: Final = 4
 """A till that reports this version can require an access code for a reissue."""
-RULES_LATEST: Final = 4
+RULES_ADJUSTMENTS: Final = 5
+"""Adds the rules of :mod:`mesh.views.wristbands.adjustments`."""
+RULES_LATEST: Final = 5
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 
 

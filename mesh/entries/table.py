@@ -30,6 +30,7 @@ from mesh.entries.health import HEALTH
 from mesh.entries.heartbeat import HEARTBEAT
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, CHIP_KEY, DEVICE, VENUE_CHANGE
+from mesh.entries.manager_adjustment import MANAGER_ADJUSTMENT
 from mesh.entries.night import CLOSE, NIGHT_END, WRITE_OFF
 from mesh.entries.night_mark import NIGHT_MARK, SIGN_OFF
 from mesh.entries.reasons import describe_reason
@@ -57,10 +58,9 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     SIGN_OFF,
     CHIP_KEY,
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT),
-    *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT),
+    *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL),
-    *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, PRINT),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

@@ -43,7 +43,7 @@ from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, T
 from mesh.entries.wristband_record import NO_PARENT, RECORD_BYTES, decode_record
 from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount, find_conflicts
-from mesh.views.wristbands.accounting import apply_rules
+from mesh.views.wristbands.accounting import Aborts, apply_rules
 from mesh.views.wristbands.history import TapRecords
 from mesh.views.wristbands.losses import suspense_transactions
 from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
@@ -197,6 +197,7 @@ def compute_postings(
         invalid_ids,
         valid_claims,
         is_revoked=lambda log: logs[log].is_revoked,
+        aborts=Aborts(aborted.__contains__, lambda record: bool(_aborted_by(record, logs, aborts))),
         read=read,
         payouts=payouts,
     )
@@ -232,11 +233,14 @@ def _history_has_gaps(
     aborts: AbortIndex,
     load_tap: Callable[[Transaction], TapBody],
 ) -> bool:
-    def aborted_by(record: bytes) -> set[bytes]:
-        candidates = [(logs[abort.log], abort) for abort in aborts.of_record.get(record, ())]
-        return {log.author.log_key for log, abort in candidates if not log.is_contested(abort.seq, abort.entry_id)}
+    return has_gaps(
+        transactions, lambda record: _aborted_by(record, logs, aborts), lambda tx: record_consumed(load_tap(tx), tx)
+    )
 
-    return has_gaps(transactions, aborted_by, lambda tx: record_consumed(load_tap(tx), tx))
+
+def _aborted_by(record: bytes, logs: Mapping[int, LogContext], aborts: AbortIndex) -> set[bytes]:
+    candidates = [(logs[abort.log], abort) for abort in aborts.of_record.get(record, ())]
+    return {log.author.log_key for log, abort in candidates if not log.is_contested(abort.seq, abort.entry_id)}
 
 
 def tap_fingerprint(tx: Transaction) -> bytes:

@@ -27,6 +27,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.case_decision import CaseDecision
+from mesh.entries.manager_adjustment import ManagerAdjustment
 from mesh.entries.rules import RULES_INITIAL
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.transaction import MOVED_AWAY, Transaction
@@ -103,6 +104,13 @@ class SignedDecision(NamedTuple):
     seq: int
 
 
+class SignedAdjustment(NamedTuple):
+    body: ManagerAdjustment
+    entry_id: bytes
+    log: int
+    seq: int
+
+
 class SignedTopUpCredit(NamedTuple):
     body: TopUpCredit
     entry_id: bytes
@@ -136,6 +144,8 @@ class WristbandAccount:
     """The version of the accounting rules under which they were applied."""
     payouts: tuple[SignedPayout, ...] = ()
     """Bank payouts and donations in all states. Their debits are already included in the balance."""
+    adjustments: tuple[SignedAdjustment, ...] = ()
+    """The adjustments in effect (:mod:`mesh.views.wristbands.adjustments`), already included in the balance."""
 
     @property
     def history(self) -> tuple[Transaction, ...]:

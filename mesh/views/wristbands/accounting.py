@@ -5,15 +5,26 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from mesh.entries.rules import RULES_ACCOUNTS, RULES_CORROBORATION
 from mesh.entries.transaction import Transaction
 from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount, compute_account
+from mesh.views.wristbands.adjustments import apply_adjustments
+from mesh.views.wristbands.claims import signed_adjustments
 from mesh.views.wristbands.disputes import guest_records
 from mesh.views.wristbands.history import ReadRecords, link_history
+from mesh.views.wristbands.losses import suspense_transactions
 from mesh.views.wristbands.payouts import SignedPayout, paid_out_minor
 from mesh.views.wristbands.reimbursements import apply_reimbursements, claims_under
 from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, is_vouched_for
+
+
+class Aborts(NamedTuple):
+    """Tests for a trusted abort of a transaction, and of the record with a hash prefix."""
+
+    has_tap: Callable[[Transaction], bool]
+    has_record: Callable[[bytes], bool]
 
 
 def apply_rules(
@@ -23,6 +34,7 @@ def apply_rules(
     claims: Iterable[ReimbursementClaim],
     *,
     is_revoked: Callable[[int], bool],
+    aborts: Aborts,
     read: ReadRecords,
     payouts: tuple[SignedPayout, ...] = (),
 ) -> WristbandAccount:
@@ -34,6 +46,7 @@ def apply_rules(
         invalid_ids: The entry id prefixes of those that are untrusted or aborted.
         claims: The trusted claims of tills and managers that were not aborted.
         is_revoked: Takes a log number.
+        aborts: Consulted only for adjustments.
         read: Describes the records that a transaction read and wrote.
         payouts: The wristband's bank payouts.
     """
@@ -50,4 +63,7 @@ def apply_rules(
             account = link(remaining)
     if payouts:
         account = replace(account, balance_minor=account.balance_minor - paid_out_minor(payouts), payouts=payouts)
+    if adjustments := list(signed_adjustments(claims)):
+        in_suspense = suspense_transactions(account, set(filter(aborts.has_tap, account.uncounted)))
+        account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record)
     return apply_reimbursements(replace(account, rules=rules), claims) if claims else account

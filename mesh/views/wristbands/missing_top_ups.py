@@ -14,6 +14,7 @@ from typing import Final
 from mesh.core.kinds import Operation
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.views.wristbands.account import Reimbursement, SignedTopUpCredit, WristbandAccount
+from mesh.views.wristbands.adjustments import posted_top_ups_minor
 
 TOP_UPS: Final = frozenset({int(Operation.ISSUE), int(Operation.TOP_UP)})
 
@@ -26,10 +27,13 @@ def effective_top_up_credits(statements: Iterable[SignedTopUpCredit]) -> tuple[S
 
 
 def credit_missing_top_ups(account: WristbandAccount) -> Iterator[Reimbursement]:
-    """Yield the credits that the account's effective statements grant."""
+    """Yield the credits that the account's effective statements grant, less what adjustments have posted."""
+    posted_minor = posted_top_ups_minor(account)
     for body, entry_id, log, seq in account.top_up_credits:
-        if (missing := body.count - count_posted(account, body.till, body.amount_minor)) > 0:
-            yield Reimbursement(entry_id, log, seq, b"", missing * body.amount_minor, is_top_up=True)
+        missing_minor = max(0, body.count - count_posted(account, body.till, body.amount_minor)) * body.amount_minor
+        if missing_minor > posted_minor:
+            yield Reimbursement(entry_id, log, seq, b"", missing_minor - posted_minor, is_top_up=True)
+        posted_minor = max(0, posted_minor - missing_minor)
 
 
 def draft_top_up_credit(

@@ -24,9 +24,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from mesh.core.kinds import Kind
 from mesh.entries.case_decision import CaseDecision
-from mesh.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
+from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.views.wristbands import disputes
@@ -39,18 +38,14 @@ from mesh.views.wristbands.account import (
     index_by_record_read,
     walk_branch,
 )
-from mesh.views.wristbands.claims import decision_claim, signed_decisions, signed_top_up_credits
+from mesh.views.wristbands.claims import FIRST_RULES, decision_claim, signed_decisions, signed_top_up_credits
 from mesh.views.wristbands.decisions import effective_decisions
 from mesh.views.wristbands.missing_top_ups import credit_missing_top_ups, effective_top_up_credits
 
 
 def claims_under(rules: int, claims: Iterable[ReimbursementClaim]) -> list[ReimbursementClaim]:
     """Return the claims that this version of the accounting rules recognises."""
-    return [
-        claim
-        for claim in claims
-        if not claim.decision or rules >= (RULES_DECISIONS if claim.kind == Kind.CASE_DECISION else RULES_ACCOUNTS)
-    ]
+    return [claim for claim in claims if not claim.decision or rules >= FIRST_RULES[claim.kind]]
 
 
 @dataclass(frozen=True, slots=True)

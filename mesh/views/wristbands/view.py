@@ -25,8 +25,8 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import decode_record, is_parent, record_hash
 from mesh.errors import PeerError
 from mesh.replication.trust import TrustView
-from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
-from mesh.views.wristbands.accounting import apply_rules
+from mesh.views.wristbands.account import ConflictBranches, SignedAdjustment, WristbandAccount
+from mesh.views.wristbands.accounting import Aborts, apply_rules
 from mesh.views.wristbands.claims import decision_claim, decode_manager_claim
 from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.views.wristbands.history import TapRecords
@@ -117,7 +117,7 @@ class WristbandsView:
         body: bytes,
         kind: int = Kind.CASE_DECISION,
     ) -> None:
-        """Add a decision or a top-up credit of an opened control log. Ignore it if malformed or not a manager's."""
+        """Add one of `MANAGER_CLAIM_KINDS` of an opened control log. Ignore it if malformed or not a manager's."""
         try:
             decision = decode_manager_claim(kind, body)
         except PeerError:
@@ -233,11 +233,16 @@ class WristbandsView:
             invalid_ids,
             claims,
             is_revoked=self._logs.is_revoked,
+            aborts=Aborts(self.is_aborted, lambda record: bool(self.given_up_by(record))),
             read=read,
             payouts=self.payouts.of(card),
         )
         self._account_cache = cache_key, stored, account
         return account
+
+    def adjustments(self) -> list[SignedAdjustment]:
+        """Return all adjustments in effect, including those that name no wristband."""
+        return [signed for card in sorted(self._state.claims) for signed in self.account(card).adjustments]
 
     def _requires_corroboration(self) -> bool:
         """Return True if the rules of :mod:`mesh.views.wristbands.uncorroborated` are enabled and could matter."""

@@ -1,0 +1,74 @@
+"""Decide which of a wristband's adjustments are in effect (accounting rules version 5, docs/spec/adjustments.md).
+
+* Among those with one reason and subject, the highest number wins, then the smallest entry id. Two offices therefore
+  post one gap once.
+* One that fills a gap lapses when any tap within that gap arrives, trusted or not, or when its only write turns out to
+  be aborted. What remains of the gap is open again. It also yields to one whose longer gap contains its own.
+* One that settles an untrusted tap lapses when that tap leaves suspense.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.views.wristbands.account import SignedAdjustment, WristbandAccount
+from mesh.views.wristbands.claims import signed_adjustments
+from mesh.views.wristbands.history import ReadRecords
+
+
+def latest_adjustments(adjustments: Iterable[SignedAdjustment]) -> list[SignedAdjustment]:
+    """Return those of one wristband that nothing supersedes, including lapsed ones."""
+    latest: dict[tuple[Reason, bytes], SignedAdjustment] = {}
+    for signed in sorted(adjustments, key=lambda one: (-one.body.number, one.entry_id)):
+        latest.setdefault((signed.body.reason, signed.body.subject), signed)
+    return list(latest.values())
+
+
+def apply_adjustments(
+    account: WristbandAccount,
+    adjustments: Iterable[SignedAdjustment],
+    in_suspense: Collection[Transaction],
+    read: ReadRecords,
+    is_given_up: Callable[[bytes], bool],
+) -> WristbandAccount:
+    """Return the account with the adjustments that are in effect. `is_given_up` tests a record for a trusted abort."""
+    writes = [txn for txn in (*account.counted, *account.uncounted) if txn.operation != MOVED_AWAY]
+
+    def has_lapsed(body: ManagerAdjustment) -> bool:
+        if body.gap is None:
+            return body.reason is Reason.UNTRUSTED_TAP and all(txn.written != body.subject for txn in in_suspense)
+        if body.gap.first_seq == body.gap.last_seq:
+            return is_given_up(body.subject) or any(txn.written == body.subject for txn in writes)
+        return any(body.covers(txn.written, read(txn).seq + 1) for txn in writes)
+
+    current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
+    effective = tuple(one for one in current if not any(_contains(other.body, one.body) for other in current))
+    balance_minor = account.balance_minor + sum(signed.body.wristband_minor for signed in effective)
+    return replace(account, balance_minor=balance_minor, adjustments=effective)
+
+
+def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
+    return inner.gap is not None and outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
+
+
+def superseding(account: WristbandAccount, draft: ManagerAdjustment) -> ManagerAdjustment:
+    """Return the draft with a number that supersedes the account's adjustments of the same reason and subject."""
+    earlier = (signed.body for signed in signed_adjustments(account.claims))
+    numbers = (one.number for one in earlier if (one.reason, one.subject) == (draft.reason, draft.subject))
+    return replace(draft, number=max(numbers, default=0) + 1)
+
+
+def settled_records(account: WristbandAccount) -> set[bytes]:
+    """Return the records written by the untrusted taps that a manager has taken out of suspense."""
+    return {one.body.subject for one in account.adjustments if one.body.reason is Reason.UNTRUSTED_TAP}
+
+
+def posted_top_ups_minor(account: WristbandAccount) -> int:
+    """Sum the lost and untrusted top-ups that adjustments have credited."""
+    bodies = [signed.body for signed in account.adjustments]
+    lost = (one.top_ups_minor for one in bodies if one.reason is Reason.MISSING_TAPS)
+    untrusted = (one.wristband_minor for one in bodies if one.reason is Reason.UNTRUSTED_TAP)
+    return sum(max(0, amount_minor) for amount_minor in (*lost, *untrusted))
