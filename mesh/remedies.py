@@ -151,6 +151,10 @@ class WriteOffPermanently(Remedy):
     words, action = "night write-off", "write it off permanently"
 
 
+class SettleMissingTaps(Remedy):
+    words, action = "adjust missing-taps", "post the missing taps"
+
+
 class CloseFor(Remedy):
     words, action = "night close-for", "close the night for it"
 
