@@ -14,6 +14,7 @@ venue owes to wristband holders; "suspense" is money that cannot be attributed t
 | reimbursement, credit for a missing top-up | borne by venue | card liability |
 | bank payout | card liability | bank payouts |
 | donation | card liability | donations |
+| manager's adjustment | see :func:`adjustment_lines` | |
 | overdraft with a complete history | loss | card liability |
 | overdraft while entries are missing | suspense | card liability |
 
@@ -36,6 +37,7 @@ from typing import Final, NamedTuple, TypeAlias
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
 from mesh.entries.bank_payout import PayoutMethod
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.rules import RULES_INITIAL
 from mesh.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
 from mesh.entries.tap_validation import LogAuthor, abort_applies
@@ -45,7 +47,7 @@ from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount, find_conflicts
 from mesh.views.wristbands.accounting import Aborts, apply_rules
 from mesh.views.wristbands.history import TapRecords
-from mesh.views.wristbands.losses import suspense_transactions
+from mesh.views.wristbands.losses import settled_taps, suspense_transactions
 from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.views.wristbands.packed_transactions import PARENT_OF_READ
 from mesh.views.wristbands.payouts import SignedPayout
@@ -62,12 +64,21 @@ class Account(IntEnum):
     MOVED = 6
     """The clearing account for reissues, which nets to zero."""
     BORNE_BY_VENUE = 7
-    """Reimbursements to the owners of cloned wristbands."""
+    """Reimbursements to the owners of cloned wristbands, and the venue's side of managers' adjustments."""
     BANK_PAYOUTS = 8
     DONATIONS = 9
+    PAID_BY_HAND = 10
+    EXPIRED = 11
+    """Unclaimed balances that became the venue's income."""
+    TRADER_CORRECTIONS = 12
+    """What traders are due apart from their sales."""
 
 
 PAYOUT_ACCOUNTS: Final = frozenset({Account.BANK_PAYOUTS, Account.DONATIONS})
+OPTIONAL_ACCOUNTS: Final = PAYOUT_ACCOUNTS | {Account.PAID_BY_HAND, Account.EXPIRED, Account.TRADER_CORRECTIONS}
+"""Reports omit these while they are zero."""
+CLOSING_ACCOUNT: Final = {Reason.PAID_BY_HAND: Account.PAID_BY_HAND, Reason.EXPIRY: Account.EXPIRED}
+"""The contra accounts of the adjustments that dispose of a balance at no cost to the venue."""
 
 CONTRA_ACCOUNT: Final[dict[int, Account]] = {
     Operation.ISSUE: Account.TOP_UP_CASH,
@@ -154,8 +165,9 @@ class WristbandPostings:
 
     @property
     def is_plain(self) -> bool:
-        """True if running sums can represent the taps: no invalid tap, double spend or reimbursement."""
-        return not (self.account.uncounted or self.conflicts or self.account.borne)
+        """True if running sums can represent the taps: no invalid tap, double spend or cost to the venue."""
+        is_borne = any(account is Account.BORNE_BY_VENUE for _, account in self.lines)
+        return not (self.account.uncounted or self.conflicts or is_borne)
 
     @property
     def conflicts(self) -> tuple[ConflictBranches, ...]:
@@ -212,9 +224,26 @@ def compute_postings(
             lines[payout.id, contra] = -payout.debit_minor
     for tx in account.counted:
         _post(lines, tx, Account.CARD_LIABILITY)
-    for tx in suspense_transactions(account, aborted):
+    in_suspense = suspense_transactions(account, aborted)
+    for tx in in_suspense:
         _post(lines, tx, Account.SUSPENSE)
+    for signed in account.adjustments:
+        for target, amount_minor in adjustment_lines(signed.body, in_suspense).items():
+            lines[signed.entry_id, target] = amount_minor
     return WristbandPostings(lines, account, _history_has_gaps(transactions, logs, aborts, load_tap))
+
+
+def adjustment_lines(adjustment: ManagerAdjustment, in_suspense: Iterable[Transaction]) -> dict[Account, int]:
+    """Return the debits of an adjustment in effect. The venue's account takes what the other parties leave."""
+    debits = {
+        Account.CARD_LIABILITY: -adjustment.wristband_minor,
+        Account.VENUE_SALES: -adjustment.sales_minor,
+        Account.TOP_UP_CASH: adjustment.top_ups_minor,
+        Account.TRADER_CORRECTIONS: -adjustment.trader_minor,
+        Account.SUSPENSE: sum(tx.delta_minor for tx in settled_taps(adjustment, in_suspense)),
+    }
+    debits[CLOSING_ACCOUNT.get(adjustment.reason, Account.BORNE_BY_VENUE)] = -sum(debits.values())
+    return {account: amount_minor for account, amount_minor in debits.items() if amount_minor}
 
 
 def overdraft_account(

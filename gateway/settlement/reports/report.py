@@ -7,7 +7,7 @@ from dataclasses import asdict
 from typing import Final
 
 from gateway.settlement.accounting.drawers import drawer_fields
-from gateway.settlement.accounting.ledger import PAYOUT_ACCOUNTS, Account
+from gateway.settlement.accounting.ledger import OPTIONAL_ACCOUNTS, Account
 from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.results import LedgerTotals, PostedConflict
 from gateway.settlement.accounting.venue_ledger import VenueLedger
@@ -31,7 +31,7 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
         "accounts": {
             account.name.lower(): totals.accounts[account]
             for account in Account
-            if totals.accounts[account] or account not in PAYOUT_ACCOUNTS
+            if totals.accounts[account] or account not in OPTIONAL_ACCOUNTS
         },
         "sales_minor": -totals.accounts[Account.VENUE_SALES],
         "balanced": totals.balanced,

@@ -2,7 +2,8 @@
 
 * An overdraft is a *loss*. While the wristband's history has a gap, a credit may still arrive, so it is in *suspense*.
 * An untrusted tap is in *suspense*: its bar is paid, and no guest is charged. An untrusted credit is negative there.
-* A reimbursement is *borne by the venue*.
+* A reimbursement is *borne by the venue*. So is the part of a manager's adjustment that nobody else pays, which is
+  negative if the venue gains. Payments by hand and expired balances are not losses.
 """
 
 from __future__ import annotations
@@ -12,8 +13,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from mesh.core.kinds import Operation
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import WristbandAccount, compute_account
+from mesh.views.wristbands.adjustments import settled_records
 from mesh.views.wristbands.payouts import has_rivals, paid_out_minor
 
 
@@ -42,6 +46,11 @@ class LossReason(StrEnum):
     MISSING_TOP_UP = "missing_top_up"
     UNFINISHED_TAP = "unfinished_tap"
     VOUCHER_USED_TWICE = "voucher_used_twice"
+    WRITTEN_OFF_GAP = "written_off_gap"
+    WRITTEN_OFF_TAP = "written_off_tap"
+    REJECTED_TOP_UP = "rejected_top_up"
+    CORRECTION = "correction"
+    OWN_PURCHASES = "own_purchases"
 
 
 REASON_TEXTS: Final[Mapping[LossReason, str]] = {
@@ -59,6 +68,19 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.MISSING_TOP_UP: "a manager credited a top-up whose entry is lost or untrusted",
     LossReason.UNFINISHED_TAP: "a tap was interrupted, and the wristband was not presented again",
     LossReason.VOUCHER_USED_TWICE: "a voucher paid for more than one sale",
+    LossReason.WRITTEN_OFF_GAP: "a manager wrote off taps whose entries are lost",
+    LossReason.WRITTEN_OFF_TAP: "a manager wrote off untrusted taps",
+    LossReason.REJECTED_TOP_UP: "a manager rejected an untrusted top-up",
+    LossReason.CORRECTION: "a manager made a correction",
+    LossReason.OWN_PURCHASES: "a manager charged the guest for purchases with a replaced wristband",
+}
+TOP_UP_REASONS: Final = frozenset({LossReason.MISSING_TOP_UP, LossReason.REJECTED_TOP_UP})
+"""These correct the amount that guests paid in, and are therefore no part of the amount lost."""
+TILL_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP, Operation.PAYOUT})
+_ADJUSTMENT_REASONS: Final = {
+    Reason.MISSING_TAPS: LossReason.WRITTEN_OFF_GAP,
+    Reason.CORRECTION: LossReason.CORRECTION,
+    Reason.OWN_PURCHASES: LossReason.OWN_PURCHASES,
 }
 
 
@@ -78,7 +100,8 @@ class WristbandLoss(NamedTuple):
 def suspense_transactions(account: WristbandAccount, aborted: Collection[Transaction]) -> tuple[Transaction, ...]:
     """Return the taps that are posted to suspense: those that the account excludes, unless aborted or duplicates.
 
-    The void of an untrusted sale is among them, because it must still reduce the bar's takings.
+    The void of an untrusted sale is among them, because it must still reduce the bar's takings. So are the taps that
+    an adjustment has taken out of suspense again (:func:`settled_taps`).
     """
     tap_ids = {(txn.author, txn.tap_id) for txn in account.counted}
     writes = {(txn.consumed, txn.written) for txn in account.counted}
@@ -90,10 +113,21 @@ def suspense_transactions(account: WristbandAccount, aborted: Collection[Transac
     return compute_account(unposted, posted=account.counted).counted if unposted else ()
 
 
+def settled_taps(adjustment: ManagerAdjustment, in_suspense: Iterable[Transaction]) -> list[Transaction]:
+    """Return the taps that an adjustment takes out of suspense."""
+    return [
+        txn for txn in in_suspense if adjustment.reason is Reason.UNTRUSTED_TAP and txn.written == adjustment.subject
+    ]
+
+
 def explain_losses(
-    account: WristbandAccount, in_suspense: Iterable[Transaction], is_revoked: Callable[[int], bool], *, has_gaps: bool
+    account: WristbandAccount,
+    in_suspense: Collection[Transaction],
+    is_revoked: Callable[[int], bool],
+    *,
+    has_gaps: bool,
 ) -> Iterator[WristbandLoss]:
-    """Yield a wristband's overdraft, its untrusted taps by log, and its reimbursements. Amounts of zero are omitted.
+    """Yield a wristband's overdraft, unsettled taps by log, reimbursements and adjustments, unless they are zero.
 
     Args:
         in_suspense: The result of :func:`suspense_transactions`.
@@ -105,8 +139,10 @@ def explain_losses(
         target = LossAccount.SUSPENSE if has_gaps else LossAccount.LOSS
         yield WristbandLoss(target, reason, -account.balance_minor, tuple(sorted({txn.log for txn in causes})))
     untrusted_minor: defaultdict[int, int] = defaultdict(int)
+    settled = settled_records(account)
     for txn in in_suspense:
-        untrusted_minor[txn.log] -= txn.delta_minor
+        if txn.written not in settled:
+            untrusted_minor[txn.log] -= txn.delta_minor
     for log, amount_minor in sorted(untrusted_minor.items()):
         if amount_minor:
             reason = LossReason.REVOKED_DEVICE if is_revoked(log) else LossReason.UNTRUSTED_LOG
@@ -115,6 +151,24 @@ def explain_losses(
         if paid.amount_minor:
             reason = LossReason.MISSING_TOP_UP if paid.is_top_up else LossReason.REIMBURSEMENT
             yield WristbandLoss(LossAccount.BORNE_BY_VENUE, reason, paid.amount_minor, (paid.log,))
+    yield from (loss for loss in _adjustment_losses(account, in_suspense) if loss.amount_minor)
+
+
+def _adjustment_losses(account: WristbandAccount, in_suspense: Collection[Transaction]) -> Iterator[WristbandLoss]:
+    borne = LossAccount.BORNE_BY_VENUE
+    written_off_minor, at_tills_minor, logs = 0, 0, set[int]()
+    for body, _, log, _ in account.adjustments:
+        if taps := settled_taps(body, in_suspense):
+            cost_minor = body.wristband_minor - sum(txn.delta_minor for txn in taps)
+            written_off_minor += cost_minor
+            at_tills_minor += cost_minor if taps[0].operation in TILL_OPERATIONS else 0
+            logs.update(txn.log for txn in taps if cost_minor)
+        elif body.reason in _ADJUSTMENT_REASONS:
+            yield WristbandLoss(borne, _ADJUSTMENT_REASONS[body.reason], body.venue_cost_minor, (log,))
+    # An invented top-up brought in no money, so rejecting it must not hide other losses.
+    rejected_minor = min(0, at_tills_minor)
+    yield WristbandLoss(borne, LossReason.REJECTED_TOP_UP, rejected_minor, tuple(sorted(logs)))
+    yield WristbandLoss(borne, LossReason.WRITTEN_OFF_TAP, written_off_minor - rejected_minor, tuple(sorted(logs)))
 
 
 def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transaction]]:
