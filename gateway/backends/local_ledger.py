@@ -54,6 +54,7 @@ class LocalLedger(SqliteLedger):
         self._db.execute("PRAGMA synchronous=NORMAL")
         self.outbox = BackendOutbox(self._db)
         self._accounts.on_posted = self._enqueue_changes
+        self._ingest.dirty.update(self._ingest.claims)  # No rebuild queues what an earlier version only stored.
 
     @cached_property
     def sales(self) -> SaleOutbox:

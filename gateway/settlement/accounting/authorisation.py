@@ -12,6 +12,9 @@
 | the account is negative | OVERDRAWN |
 | otherwise | ALLOWED, up to the account's unreserved balance and the per-tap cap |
 
+A record that a manager's adjustment has settled counts as written by a valid tap. After a payment by hand or an expiry,
+a check that would be undecided allows nothing, so that no till falls back on the balance in the record.
+
 A reissue is always ALLOWED up to the unreserved balance, because it is the remedy for the other verdicts.
 
 Missing information never causes a refusal. The decision depends only on the ledger's contents, so it is repeatable.
@@ -23,12 +26,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from gateway.settlement.accounting.ledger import CLOSING_ACCOUNT
 from mesh.core.approval import Approval, parse_approval
 from mesh.core.online_check import CheckVerdict
 from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.adjustments import settled_records
 from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 
@@ -102,11 +107,15 @@ def decide_check(
         return CheckDecision(CheckVerdict.ALLOWED)
     if any(tx.consumed == presented for tx in account.counted):
         return CheckDecision(CheckVerdict.SPENT)
-    if not any(tx.written == presented for tx in account.counted):
+    adjustments = [signed.body for signed in account.adjustments]
+    is_closed = any(one.reason in CLOSING_ACCOUNT and one.wristband_minor for one in adjustments)
+    undecided = CheckDecision(CheckVerdict.ALLOWED) if is_closed else None
+    settled = {one.subject for one in adjustments if one.gap is not None} | settled_records(account)
+    if presented not in settled and not any(tx.written == presented for tx in account.counted):
         is_known = find_writer(record_hash, account.uncounted) is not None
-        return CheckDecision(CheckVerdict.NOT_COUNTED) if is_known else None
+        return CheckDecision(CheckVerdict.NOT_COUNTED) if is_known else undecided
     if account.balance_minor < record_balance_minor and has_gaps:
-        return None
+        return undecided
     if account.balance_minor < 0:
         return CheckDecision(CheckVerdict.OVERDRAWN)
     return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, tap_minor_max)))

@@ -36,7 +36,7 @@ from mesh.core.chain import BrokenLink, EntryBatch, Genesis, parse_genesis, spli
 from mesh.core.codec import decode_unchecked
 from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, Position, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
-from mesh.core.kinds import Role
+from mesh.core.kinds import Kind, Role
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
@@ -49,7 +49,7 @@ from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
 from mesh.views.wristbands.account import ReimbursementClaim
-from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
+from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, signed_adjustments
 from mesh.views.wristbands.payouts import EntryPosition, PayoutsView
 
 # These quarantine reasons are stored in ledgers and compared by audits, so their wording must not change.
@@ -91,8 +91,10 @@ class LedgerIngest:
             self.aborts.add(decode_abort(logs.body(abort.log, abort.seq, abort.entry_id)), abort)
         self.claims: defaultdict[bytes, list[ReimbursementClaim]] = defaultdict(list)
         """All reimbursement claims and managers' decisions, by wristband. They are few enough to keep in memory."""
+        self._abortable: defaultdict[bytes, set[bytes]] = defaultdict(set)
+        """The wristbands whose claims an abort can affect, by their entry id or by the record that ends a gap."""
         for row in rows.held(ClaimRow):
-            self.claims[row.card].append(ReimbursementClaim(*row[1:]))
+            self._index_claim(row.card, ReimbursementClaim(*row[1:]))
         self.payouts = PayoutsView(
             Tables(),
             lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
@@ -106,6 +108,7 @@ class LedgerIngest:
         """Read the managers' decisions and payouts, and have the next upload recompute the decided wristbands.
 
         An older version stores decisions without posting them. This catches up without rebuilding the ledger.
+        Adjustments can be too many to recompute at every start, so `rebuild` catches up with those.
         """
         for log, entry in self._logs.manager_entries({*MANAGER_CLAIM_KINDS, *PAYOUT_KINDS}):
             fields = entry.seq, entry.id, entry.kind, entry.body
@@ -113,7 +116,9 @@ class LedgerIngest:
                 self._add_payout(log, *fields, time_ms=entry.time_ms)
                 continue
             for wristband, claim in classify_entries(log, [fields], self._root).claims:
-                self._add_claim(wristband, claim)
+                self._index_claim(wristband, claim)
+                if entry.kind != Kind.MANAGER_ADJUSTMENT:
+                    self.dirty.add(wristband)
 
     def _add_payout(
         self, log: LedgerLog, seq: int, entry_id: bytes, kind: int, body: bytes, *, time_ms: int
@@ -300,8 +305,15 @@ class LedgerIngest:
     def _add_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
         if not claim.decision:
             self._rows.keep(ClaimRow(wristband, *claim[:-2]))
-        self.claims[wristband].append(claim)
+        self._index_claim(wristband, claim)
         self.dirty.add(wristband)
+
+    def _index_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
+        self.claims[wristband].append(claim)
+        self._abortable[claim.entry_id].add(wristband)
+        for signed in signed_adjustments([claim]):
+            if signed.body.gap is not None:
+                self._abortable[signed.body.subject].add(wristband)
 
     def quarantine(self, log: LedgerLog, seq: int, entry_id: bytes, reason: str) -> None:
         """Record why a stored entry is invalid."""
@@ -357,7 +369,7 @@ class LedgerIngest:
             self._aborted_taps.clear()
 
     def _invalidate_aborted(self, log: LedgerLog, abort: AbortBody) -> None:
-        """Mark dirty the wristband of an aborted tap or claim, and any checked wristband that consumed its record.
+        """Mark dirty the wristband of an aborted tap or claim, and any checked or adjusted one with its record.
 
         An abort applies only to its own log and to logs that its genesis names (`mesh.entries.tap_validation`).
         """
@@ -366,11 +378,8 @@ class LedgerIngest:
             if (tap_log := self._logs.by_id.get(log_id)) is not None:
                 self._aborted_taps.add((tap_log.number, abort.tap_id))
         self.dirty.update(self._checks.wristbands_consuming(abort.written_hash[:HASH_PREFIX_BYTES]))
-        self.dirty.update(
-            wristband
-            for wristband, claims in self.claims.items()
-            if abort.tap_id in [claim.entry_id for claim in claims]
-        )
+        for key in (abort.tap_id, abort.written_hash[:HASH_PREFIX_BYTES]):
+            self.dirty.update(self._abortable.get(key, ()))
 
 
 def _batch_ranges(known: int, count: int) -> Iterator[tuple[int, int]]:

@@ -16,15 +16,18 @@ from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.errors import PeerError
 from mesh.views.wristbands.payouts import PayoutsView
 
-POSTING_RULES_VERSION: Final = 5
+POSTING_RULES_VERSION: Final = 6
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
 TAP_RULES_VERSION: Final = 3
-"""The oldest version that posts and quarantines entries as the current one does, except for bank payouts."""
+"""The oldest version that posts and quarantines entries as the current one does, except for managers' entries."""
 STOCK_RULES_VERSION: Final = 4
 """The oldest version that also moves the same stock."""
+PAYOUT_RULES_VERSION: Final = 5
+"""The oldest version that also posts bank payouts. It does not know the accounting rules with adjustments."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 
 
@@ -39,14 +42,21 @@ def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
     return any(row.number in versions and row.changed == logs.changes for row in rows.held(RulesRow))
 
 
+def _oldest_equivalent(logs: LedgerLogs, payouts: PayoutsView) -> int:
+    """Return the oldest version that posts this event as the current one does."""
+    if logs.rules_version() >= RULES_ADJUSTMENTS:
+        return POSTING_RULES_VERSION
+    return TAP_RULES_VERSION if payouts.is_empty else PAYOUT_RULES_VERSION
+
+
 def has_current_postings(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
     """Return True if a rebuild would change no posting and no quarantine verdict."""
-    return is_posted_since(TAP_RULES_VERSION if payouts.is_empty else POSTING_RULES_VERSION, rows, logs)
+    return is_posted_since(_oldest_equivalent(logs, payouts), rows, logs)
 
 
 def has_current_stock(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
     """Return True if a rebuild would not change the stored stock movements either."""
-    return is_posted_since(STOCK_RULES_VERSION if payouts.is_empty else POSTING_RULES_VERSION, rows, logs)
+    return is_posted_since(max(STOCK_RULES_VERSION, _oldest_equivalent(logs, payouts)), rows, logs)
 
 
 def replay_entries(

@@ -27,6 +27,7 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.PAID_OUT: "The bar is still paid. Readers decline the wristband once they have synced.",
     LossReason.PAID_OUT_TWICE: "Cancel one of the payouts at the office, unless the bank has made both.",
     LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups in the settlement report.",
+    LossReason.ADJUSTED: "The bar is still paid. If the adjustment was too large, correct it at the office.",
     LossReason.UNEXPLAINED: "Look for an interrupted top-up of that wristband, and check that till's drawer.",
     LossReason.MISSING_ENTRIES: "Connect the tills that have not synced, or send a courier. This then clears.",
     LossReason.REVOKED_DEVICE: "No guest is charged. If these taps are genuine, move the device's cutoff.",

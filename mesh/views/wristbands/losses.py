@@ -46,6 +46,7 @@ class LossReason(StrEnum):
     MISSING_TOP_UP = "missing_top_up"
     UNFINISHED_TAP = "unfinished_tap"
     VOUCHER_USED_TWICE = "voucher_used_twice"
+    ADJUSTED = "adjusted"
     WRITTEN_OFF_GAP = "written_off_gap"
     WRITTEN_OFF_TAP = "written_off_tap"
     REJECTED_TOP_UP = "rejected_top_up"
@@ -68,6 +69,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.MISSING_TOP_UP: "a manager credited a top-up whose entry is lost or untrusted",
     LossReason.UNFINISHED_TAP: "a tap was interrupted, and the wristband was not presented again",
     LossReason.VOUCHER_USED_TWICE: "a voucher paid for more than one sale",
+    LossReason.ADJUSTED: "a manager's adjustment debited a balance that was also spent or moved",
     LossReason.WRITTEN_OFF_GAP: "a manager wrote off taps whose entries are lost",
     LossReason.WRITTEN_OFF_TAP: "a manager wrote off untrusted taps",
     LossReason.REJECTED_TOP_UP: "a manager rejected an untrusted top-up",
@@ -188,4 +190,5 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
         return LossReason.INVALID_CREDIT, excluded
     if reissues:
         return LossReason.REISSUED_TWICE if len(reissues) > 1 else LossReason.REPLACED_WRISTBAND, reissues
-    return LossReason.UNEXPLAINED, []
+    is_debited = any(signed.body.wristband_minor < 0 for signed in account.adjustments)
+    return LossReason.ADJUSTED if is_debited else LossReason.UNEXPLAINED, []
