@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.kinds import Role
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, is_signed_by, key_id, writer_of
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, is_signed_by, is_writer, key_id, writer_of
 from mesh.errors import PeerError
 
 RECORD_SIGNING_ROLES = frozenset({Role.READER, Role.TILL})
@@ -47,6 +47,10 @@ class DevicesView:
         return [
             certificate for certificate in self._by_key_id.get(reader, ()) if certificate.roles & RECORD_SIGNING_ROLES
         ]
+
+    def named_in(self, record: bytes) -> tuple[DeviceCertificate, ...]:
+        """Return the readers and tills that an encoded record may name as its writer, in either version."""
+        return tuple(device for key in self._by_key_id if is_writer(record, key) for device in self.sealing(key))
 
     def sealer(self, sealed: bytes) -> DeviceCertificate | None:
         """Return the device whose signature on a 106-byte signed record verifies, or None."""

@@ -4,6 +4,7 @@ While there is a gap, credits may still be in transit, so a negative balance is 
 A record is accounted for if
 
 * a stored tap wrote it, whether or not that tap is valid;
+* an adjustment fills its gap;
 * its writer aborted the tap although the write had succeeded, and the previous record is known; or
 * it is the virtual record left by an earlier reissue (:func:`record_after_reissue`).
 """
@@ -15,6 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from mesh.entries.tap_body import TapBody
 from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, is_writer, key_id, record_hash
+from mesh.views.wristbands.account import SignedAdjustment
 from mesh.views.wristbands.reissues import record_after_reissue
 
 
@@ -22,6 +24,7 @@ def has_gaps(
     facts: Iterable[Transaction],
     given_up_by: Callable[[bytes], Collection[bytes]],
     record_read: Callable[[Transaction], bytes],
+    adjustments: Iterable[SignedAdjustment] = (),
 ) -> bool:
     """Return True if a transaction consumed a record that is not accounted for.
 
@@ -29,13 +32,19 @@ def has_gaps(
         facts: All transactions of one wristband.
         given_up_by: Maps a record's hash prefix to the log keys of the devices whose aborts name it.
         record_read: Loads the record that a transaction consumed (:func:`record_consumed`). Called only when needed.
+        adjustments: The wristband's adjustments in effect.
     """
     facts = list(facts)
-    known = {BLANK, *(txn.written for txn in facts)}
-    return any(
-        not (aborting_keys := given_up_by(consumed)) or not _is_aborted_write(record_read(txn), aborting_keys, known)
-        for consumed, txn in missing_records(facts, record_read).items()
-    )
+    fills = [signed.body for signed in adjustments if signed.body.gap is not None]
+    known = {BLANK, *(txn.written for txn in facts), *(fill.subject for fill in fills)}
+
+    def is_accounted_for(txn: Transaction) -> bool:
+        if any(fill.covers(txn.consumed, decode_record(record_read(txn)).seq) for fill in fills):
+            return True
+        aborting_keys = given_up_by(txn.consumed)
+        return bool(aborting_keys) and _is_aborted_write(record_read(txn), aborting_keys, known)
+
+    return not all(map(is_accounted_for, missing_records(facts, record_read).values()))
 
 
 def missing_records(

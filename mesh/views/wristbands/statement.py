@@ -37,17 +37,7 @@ from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.view import WristbandsView
-
-
-@dataclass(frozen=True, slots=True)
-class WitnessedRecord:
-    """A record read from a wristband, with its signature or MAC. `log_key` is None unless a known device signed it.
-
-    A bare 42-byte record is allowed. Without a `log_key`, a record can only reduce a reissue.
-    """
-
-    sealed: bytes
-    log_key: bytes | None
+from mesh.views.wristbands.witnesses import WitnessedRecord as WitnessedRecord  # noqa: PLC0414 (a public name)
 
 
 @dataclass(frozen=True, slots=True)
