@@ -112,6 +112,8 @@ class Kind(IntEnum):
     """The number and totals of a statement that a manager issued to a trader; control lane."""
     MANAGER_ADJUSTMENT = 54
     """A manager's transfer between a wristband, a bar or trader, and the venue, with its reason; control lane."""
+    DEVICE_RETURN = 58
+    """A manager's statement that a revoked device is back in safe hands, or its withdrawal; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

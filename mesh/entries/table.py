@@ -24,6 +24,7 @@ from mesh.entries.clocks import CLOCKS
 from mesh.entries.confirmation import CONFIRMATION
 from mesh.entries.courier_pickup import CARRIED
 from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
+from mesh.entries.device_return import DEVICE_RETURN
 from mesh.entries.double_spend import DOUBLE_SPEND
 from mesh.entries.end import END
 from mesh.entries.health import HEALTH
@@ -56,6 +57,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     APPROVAL_RELEASE,
     NIGHT_MARK,
     SIGN_OFF,
+    DEVICE_RETURN,
     CHIP_KEY,
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT),

@@ -32,6 +32,7 @@ from mesh.views.lists.staff import StaffView
 from mesh.views.lists.stock import StockView
 from mesh.views.membership.bundle_keys import BundleKeysView
 from mesh.views.membership.devices import DevicesView
+from mesh.views.membership.returns import DeviceReturnsView
 from mesh.views.membership.rules_version import RulesView
 from mesh.views.monitoring.closes import NIGHT_KINDS, ClosesView, Signed
 from mesh.views.monitoring.confirmations import ConfirmationsView
@@ -78,6 +79,7 @@ class DeviceViews:
         self.cash = TillTotalsView(tables)
         self.venue = VenueConfigView(self.trust)
         self.devices = DevicesView(root)
+        self.returns = DeviceReturnsView(self.trust)
         self.bundle_keys = BundleKeysView(self.trust)
         self.card_keys = BundleKeysView(self.trust, may_hold_card_key)
         self.card_mac_key: Callable[[VenueConfig], bytes | None] = lambda config: config.card_mac_key
@@ -254,6 +256,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),
     Kind.RULES: _fold_rules,
     Kind.DEVICE: _fold_device,
+    Kind.DEVICE_RETURN: lambda views, entry: views.returns.fold(*entry.with_roles),
 }
 _TABLE_FOLDS: Final[_Folds] = {
     Kind.CHECK_REQUEST: lambda views, entry: views.approvals.fold_request(entry.log_id, entry.body),

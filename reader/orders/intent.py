@@ -65,6 +65,8 @@ class Basket:
     corrects: RecordedTopUp | None = None
     """The top-up that this payout lowers or this top-up raises."""
     reason: CreditReason = CreditReason.UNSTATED
+    is_overridden: bool = False
+    """True if a manager's PIN was entered with the order."""
 
     @property
     def corrected_minor(self) -> int:

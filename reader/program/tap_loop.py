@@ -194,7 +194,13 @@ class TapLoop:
             products=command.products,
             cashier=command.cashier,
         )
-        return replace(order, note=command.note, corrects=command.corrects, reason=command.reason)
+        return replace(
+            order,
+            note=command.note,
+            corrects=command.corrects,
+            reason=command.reason,
+            is_overridden=command.is_overridden,
+        )
 
     async def _idle(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         command: Command | None = None

@@ -107,6 +107,14 @@ async def check_proof(device: Device, card: bytes, proof: Proof) -> bool:
             "can type 'reissue {number} override' and the manager's PIN. Nothing was changed"
         )
         raise RegisterError(text.format(number=number))
-    if not await device.surroundings.in_thread(partial(is_override_pin, config.override_pin or b"", proof.manager_pin)):
-        raise RegisterError(_("wrong manager's PIN. Nothing was changed"))
+    await check_manager_pin(device, proof.manager_pin)
     return True
+
+
+async def check_manager_pin(device: Device, pin: str) -> None:
+    """Raise `RegisterError` unless this is the event's manager's PIN."""
+    config = device.venue.document()
+    if config is None or not config.override_pin:
+        raise RegisterError(_("ask at the office: this event has no manager's PIN. Nothing was changed"))
+    if not await device.surroundings.in_thread(partial(is_override_pin, config.override_pin, pin)):
+        raise RegisterError(_("wrong manager's PIN. Nothing was changed"))

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
@@ -40,7 +41,7 @@ from mesh.views.wristbands.statement import (
     records_replaced,
 )
 from reader.display import assistance
-from reader.register.access_codes import Proof, check_proof
+from reader.register.access_codes import Proof, check_manager_pin, check_proof
 from reader.register.dispute import reimburse_side, reimbursement_text
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
@@ -75,7 +76,7 @@ async def parse_account_command(
     sighted: Callable[[bytes], Sequence[bytes]] = lambda card: (),
     signer: Callable[[], int] = lambda: NO_CASHIER,
 ) -> NewOrder | None:
-    """Return the order for a `reissue` or `correct` command, or None for any other line.
+    """Return the order for a `reissue`, `correct` or `payout override` command, or None for any other line.
 
     `sighted` returns the records that this till has read from a wristband, and `signer` the cashier.
     """
@@ -90,7 +91,10 @@ async def parse_account_command(
             if cashier is not None:
                 override = ReissueOverride(card, order.amount_minor, cashier)
                 await device.append(Lane.MONEY, Kind.REISSUE_OVERRIDE, override.encode())
-            return order
+            return replace(order, is_overridden=cashier is not None)
+        case ["payout", "override", *pin] | ["pay", "out", "override", *pin]:
+            await check_manager_pin(device, "".join(pin))
+            return NewOrder(Operation.PAYOUT, 0, is_overridden=True)
         case ["correct"]:
             if not isinstance(last, Balance) or not last.account.signed_record:
                 raise CannotReissue(

@@ -72,12 +72,15 @@ export function more(app) {
   const wristbands = () => [
     entry(TEXTS.wristbands.refund, () => desk.ask(TEXTS.ask.refund, "amount", TEXTS.ok, askReason)),
     entry(TEXTS.wristbands.payout, orderAction(TEXTS.wristbands.payout, "payout")),
+    ...(app.about.offers_payout_override ? [entry(TEXTS.wristbands.override, askPayoutPin)] : []),
     entry(TEXTS.wristbands.issue, askTopUp(TEXTS.ask.issue, TEXTS.wristbands.issue, "issue", { optional: true })),
     entry(TEXTS.wristbands.reissue, () => desk.ask(TEXTS.ask.reissue, "wristband", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.reissue}: ${value}`, `reissue ${value}`))),
     entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
     entry(TEXTS.wristbands.receipt, commandAction(app, "receipt topup")),
     entry(TEXTS.voidTopUp.title, () => voidTopUp(app)),
   ];
+
+  const askPayoutPin = () => desk.ask(TEXTS.proof.pin, "pin", TEXTS.ok, (pin) => submitOrder(app, TEXTS.wristbands.payout, `payout override ${pin}`));
 
   const askReason = (value) => desk.menu(TEXTS.credit.ask, () => Object.entries(TEXTS.credit.reasons).map(([reason, name]) =>
     entry(name, orderAction(`${TEXTS.wristbands.refund} ${value}`, `refund ${value} ${reason}`))), { wide: true });

@@ -211,6 +211,7 @@ class RegisterInfo:
     """Remaining quantity by product number, for products that are low in stock."""
     catch_up_percent: int | None = None
     """The progress of catching up, while the reader is far behind."""
+    offers_payout_override: bool = False
     reissue_needs_code: bool = False
     clock_is_wrong: bool = False
     """True while the reader's clock is evidently wrong. An order without a minute then gets the usual prices."""

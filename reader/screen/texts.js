@@ -133,6 +133,7 @@ export const TEXTS = {
   wristbands: {
     refund: _("Credit without receipt"),
     payout: _("Payout"),
+    override: _("Payout with PIN"),
     issue: _("New wristband"),
     reissue: _("Replace wristband"),
     correct: _("Sync balance"),

@@ -37,6 +37,8 @@ class NewOrder:
     """As in :class:`reader.tap.events.Arm`."""
     corrects: RecordedTopUp | None = None
     reason: CreditReason = CreditReason.UNSTATED
+    is_overridden: bool = False
+    """True if a manager's PIN was entered with the order."""
 
 
 @dataclass(frozen=True, slots=True)

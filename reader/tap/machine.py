@@ -267,7 +267,14 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         record = amount
     else:
         basket = replace(basket, amount_minor=amount)
-        request = TapRequest(basket.operation, amount, basket.about, basket.info is TOP_UP_VOID, basket.info is CREDIT)
+        request = TapRequest(
+            basket.operation,
+            amount,
+            basket.about,
+            basket.info is TOP_UP_VOID,
+            basket.info is CREDIT,
+            basket.is_overridden,
+        )
         record = authorise(
             request, approvals.for_order(presented, basket, state), context.terms, context.device, context.name_of
         )

@@ -12,9 +12,9 @@ from mesh.core.approval import ATTEMPTS, parse_approval
 from mesh.core.chain import EntryBatch
 from mesh.core.chip_keys import ChipKeys
 from mesh.core.currency import Currency
+from mesh.core.kinds import Role
 from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
 from mesh.entries.card_refund import CardRefund
-from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
 from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
@@ -29,12 +29,11 @@ from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
 from reader.wristbands.statement import MiniStatement, mini_statement
+from reader.wristbands.stolen_keys import may_be_forged, missing_signer
 from reader.wristbands.terms import VenueTerms
 
 NO_CURRENCY: Final = Currency("?", 2)
 """Placeholder until the venue configuration arrives. No order is accepted before then."""
-ANY_WRITER: Final = b""
-"""The writer of a MAC-protected record: every selling device has the key."""
 
 
 class VenueViews:
@@ -85,11 +84,8 @@ class VenueViews:
         self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
     ) -> WristbandStanding:
         standing = self._views.cards.standing(card, record_hash, parent, tap_id)
-        revoked = [] if writer is None else self._revoked_writers(writer)
-        cards = self._views.cards
-        if not revoked or cards.writes(card, record_hash) or cards.given_up_by(record_hash[:HASH_PREFIX_BYTES]):
-            return standing
-        return replace(standing, unvouched=revoked[0])
+        signer = None if writer is None else missing_signer(self._views, card, record_hash, writer)
+        return standing if signer is None else replace(standing, unvouched=signer)
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
         return mini_statement(presented, self._views.cards, self.name_of, partial(writer_name, self._views))
@@ -100,13 +96,10 @@ class VenueViews:
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return [due.refund for due in self._views.card_refunds.due(serial)]
 
-    def _revoked_writers(self, writer: bytes) -> list[str]:
-        """Return the names of revoked devices that may have written a record with this writer id."""
-        revocations, devices = self._views.trust.revocations, self._views.devices
-        if writer == ANY_WRITER:
-            known = [devices.by_serial(serial) for serial in revocations.serials()]
-            return ["a device" if device is None else device.name for device in known]
-        return [device.name for device in devices.sealing(writer) if device.serial in revocations]
+    def _may_be_paid_by_bank(self) -> bool:
+        """A payout run can be signed only after the event has ended, and exported only with a ledger."""
+        has_ended = self._views.closes.last_night() is not None
+        return has_ended and any(Role.SETTLEMENT in device.roles for device in self._views.devices.all())
 
     def on_batch_received(self, batch: EntryBatch) -> None:
         self._velocity.on_batch_received(batch, self._now_us())
@@ -124,6 +117,8 @@ class VenueViews:
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             unsettled_top_ups=partial(unsettled_top_ups, cards, card, is_settled),
             omits_sales=self._is_metered,
+            may_be_forged=may_be_forged(self._views, record),
+            may_be_paid_by_bank=self._may_be_paid_by_bank,
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)
@@ -222,10 +217,10 @@ def inspect_wristband(
 
 
 def _record_of_view(view: CardView) -> tuple[bytes, bytes, bytes | None] | None:
-    """Return the current record's hash, parent and writer id, or None if the wristband is unreadable."""
+    """Return the current record's hash, parent and signer's key id, or None if the wristband is unreadable."""
     match view:
         case ValidWristband(record=record):
-            writer = record.reader if record.version == RECORD_VERSION else ANY_WRITER
+            writer = record.reader if record.version == RECORD_VERSION else None
             return record_hash(record.encode()), record.parent, writer
         case BlankWristband():
             return BLANK_HASH, NO_PARENT, None

@@ -73,6 +73,7 @@ def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool
     """Return True if a balance above the known account may have another cause than a top-up in transit."""
     account = cards.account(presented.card)
     posted = {txn.written for txn in account.counted}
+    posted |= {signed.body.subject for signed in account.adjustments if signed.body.wristband_minor > 0}
     has_invalid_credit = any(txn.delta_minor > 0 and txn.written not in posted for txn in account.uncounted)
     return has_invalid_credit or cards.has_aborted_credit(presented.card) or not fits_history(cards, presented)
 

@@ -9,7 +9,7 @@ The first check that fails gives the reason:
 5. The till is within its top-up and payout caps (:mod:`mesh.views.wristbands.caps`), which also apply online.
 6. The wristband is within its offline limits (:mod:`reader.wristbands.offline_limits`), or the settlement service has
    approved this tap. A top-up that could not be spent here is declined, and a reissue above the offline ceiling needs
-   an approval.
+   an approval. After the event has ended, so does every payout and reissue that no manager overrides.
 """
 
 from __future__ import annotations
@@ -119,6 +119,7 @@ class TapRequest:
     is_top_up_void: bool = False
     is_credit: bool = False
     """True for a credit without a receipt."""
+    is_overridden: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,13 +279,8 @@ def _check_standing(
         return _blocked(presented.card, standing, terms, name_of)
     if standing.is_rejected_copy:
         return TapRefusal(DeclineReason.COPY, _("Do not serve. A manager has confirmed that this wristband is a copy."))
-    if standing.unvouched is not None:
-        is_packed = isinstance(presented.view, ValidWristband) and presented.view.record.version == PACKED_VERSION
-        problem = (
-            _("This wristband may have been last used at {device}, which is out of service.")
-            if is_packed
-            else _("This wristband was last used at {device}, which is out of service.")
-        )
+    if standing.unvouched is not None and (presented.settlement.omits_sales or not _is_within_account(presented)):
+        problem = _("This wristband was last used at {device}, which is out of service.")
         advice = _("Send the guest to a till, or let this reader sync.")
         return TapRefusal(DeclineReason.UNVOUCHED, sentences(advice, problem.format(device=standing.unvouched)))
     if standing.consumed_by is not None:
@@ -296,6 +292,11 @@ def _check_standing(
         text = _("Do not serve. Send the guest to a till: this wristband was copied.")
         return with_evidence(DeclineReason.COPY, text, "its previous state was also used", standing.sibling)
     return None
+
+
+def _is_within_account(presented: PresentedWristband) -> bool:
+    record, account_minor = _current_record(presented), presented.settlement.account_minor
+    return record is not None and account_minor is not None and record.balance <= account_minor
 
 
 def _blocked(
@@ -418,12 +419,18 @@ def _check_offline_limits(
     else:
         is_cash = tap.operation is Operation.PAYOUT
         limit = offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
+        if is_cash and _needs_check_after_event(tap, settlement):
+            limit = Limit.CEILING
     if limit is None:
         return None
     if response is not None and response.verdict is not CheckVerdict.ALLOWED:
         text = decline_text.check_refused(tap.operation, response.verdict)
         return TapRefusal(DeclineReason.CHECK_REFUSED, text.staff, text.attendee)
     return _require_online_check(tap, settlement, CheckRequest(current.card, record_hash(current.encode()), limit))
+
+
+def _needs_check_after_event(tap: TapRequest, settlement: SettlementStatus) -> bool:
+    return not tap.is_overridden and settlement.may_be_paid_by_bank()
 
 
 def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
@@ -433,11 +440,14 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
     """
     if (old := decode_record(tap.about).card) == presented.card:
         return None
-    if presented.settlement.has_other_history:
+    if presented.settlement.has_other_history or (
+        presented.settlement.may_be_forged and not _is_within_account(presented)
+    ):
         advice = _("Use a new wristband instead: this one shows more than its account has.")
         return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
     settlement, response = presented.replaced, presented.replaced.response
-    if tap.amount_minor <= terms.limits.ceiling_minor and not settlement.omits_sales:
+    checks_any_amount = settlement.omits_sales or _needs_check_after_event(tap, settlement)
+    if tap.amount_minor <= terms.limits.ceiling_minor and not checks_any_amount:
         return None
     if response is None:
         return _require_online_check(tap, settlement, CheckRequest(old, record_hash(tap.about), Limit.CEILING))
@@ -479,8 +489,13 @@ def _require_online_check(tap: TapRequest, settlement: SettlementStatus, request
         DeclineReason.CHECK_UNANSWERED,
         decline_text.check_unanswered(tap.operation, request.limit, settlement),
     )
+    known_minor = settlement.account_minor or 0
     if settlement.is_reachable and settlement.check_state in {OnlineCheckState.NOT_YET, OnlineCheckState.WAITING}:
         reason, text = DeclineReason.CHECK_NEEDED, decline_text.check_pending(tap.operation, request.limit)
+    elif tap.operation in {Operation.PAYOUT, Operation.REISSUE} and _needs_check_after_event(tap, settlement):
+        text = text if tap.is_top_up_void else decline_text.UNCHECKED_AFTER_EVENT
+    elif tap.operation is Operation.SALE and settlement.may_be_forged and tap.amount_minor > known_minor:
+        reason, text = DeclineReason.UNVOUCHED, decline_text.UNCONFIRMED_BALANCE
     new_request = request if settlement.check_state is OnlineCheckState.NOT_YET else None
     return TapRefusal(reason, text.staff, text.attendee, check=new_request)
 

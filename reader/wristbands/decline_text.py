@@ -129,6 +129,14 @@ _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
     ),
 }
 
+UNCHECKED_AFTER_EVENT: Final = DeclineText(
+    _("Try again later, or ask a manager: the event has ended, so this balance needs an online check."),
+    _UNANSWERED[Operation.PAYOUT].attendee,
+)
+UNCONFIRMED_BALANCE: Final = DeclineText(
+    _("Take another payment, or let this reader sync: it cannot confirm this wristband's balance."), _SALE.attendee
+)
+
 
 def check_pending(operation: Operation, limit: Limit) -> DeclineText:
     return DeclineText(

@@ -10,8 +10,8 @@ The offline counters are part of the signed wristband record. These rules apply,
    to the record's counters, and to the account's unsettled debits (:mod:`reader.wristbands.account_usage`).
 4. Whatever its record says, a wristband may overdraw its locally known account by at most the ceiling. This admits a
    top-up whose entry has not arrived, and bounds a forged balance. A record that does not fit the known history may not
-   overdraw it at all, nor may a wristband with an invalid credit. Money that is reserved for another tap cannot be
-   spent.
+   overdraw it at all, nor may a wristband with an invalid credit, or one that a stolen key may have written
+   (:mod:`reader.wristbands.stolen_keys`). Money that is reserved for another tap cannot be spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
    do the limits decide alone.
 6. The void of a top-up is not spending, and adds nothing to the record's counters. It needs a check as a payout would,
@@ -80,6 +80,10 @@ class SettlementStatus:
     """Looks up the account's unsettled top-ups less its unsettled voids, which only payouts and voids need."""
     omits_sales: bool = False
     """True if this device is behind a metered uplink, so that `account_minor` lacks other sites' sales."""
+    may_be_forged: bool = False
+    """True if the balance may come from a missing device that has the MAC key."""
+    may_be_paid_by_bank: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
+    """Looks up whether the office can make payout runs now, which only payouts and reissues need."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""
@@ -138,10 +142,12 @@ def exceeds_account(
     amount_minor: int, balance_minor: int, settlement: SettlementStatus, limits: OfflineLimits, *, is_cash: bool
 ) -> bool:
     """Return True if a debit from a record with this balance needs an online check under rule 4 or 5."""
+    if settlement.may_be_forged and settlement.omits_sales and not settlement.is_offline:
+        return True  # It may hide sales at other sites without leaving a double spend for the ledger to announce.
     available_minor = settlement.available_minor
     if available_minor is None or amount_minor <= available_minor:
         return False
-    if settlement.has_other_history or (is_cash and not settlement.is_offline):
+    if settlement.has_other_history or settlement.may_be_forged or (is_cash and not settlement.is_offline):
         return True
     return amount_minor > min(available_minor + limits.ceiling_minor, balance_minor - settlement.reserved_minor)
 

@@ -83,6 +83,7 @@ from mesh.entries.card_refund import CardRefund, RefundState, decode_card_refund
 from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.entries.clocks import ClockOffset, decode_clocks, encode_clocks
 from mesh.entries.confirmation import decode_confirmation, encode_confirmation
+from mesh.entries.device_return import DeviceReturn, decode_device_return
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.entries.health import Fault, Health, decode_health
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
@@ -330,6 +331,9 @@ PLAIN: Final = {
         lambda data: decode_card_refund(data).encode(),
         tuple(CardRefund(bytes(16), state, 3000, 7, b"77").encode() for state in RefundState),
         bytes_max=64,
+    ),
+    "device return": Target(
+        lambda data: decode_device_return(data).encode(), (DeviceReturn(7, 1, True).encode(),), bytes_max=48
     ),
     "reissue override": Target(
         lambda data: decode_reissue_override(data).encode(),

@@ -25,6 +25,7 @@ from mesh.entries.bank_payout import ReversalReason
 from mesh.entries.card_refund import CardRefund, RefundState
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.confirmation import encode_confirmation
+from mesh.entries.device_return import DeviceReturn
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reissue_override import ReissueOverride
 from mesh.entries.supplement import Supplement
@@ -191,6 +192,12 @@ def bank_payouts():
     return [as_history(clone_case.VENUE, scene.logs)]
 
 
+def device_returns():
+    office = checkpoints.office_log([VENUE.revocation(BARS[1])])
+    office.append(Kind.DEVICE_RETURN, DeviceReturn(BARS[1].certificate.serial, 1, True).encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), office])]
+
+
 def traders():
     """Return a manager's records about a trader, which no view keeps."""
     office, day = checkpoints.office_log([]), date(2031, 7, 5)
@@ -210,6 +217,7 @@ SOURCES = (
     card_refunds,
     reissue_overrides,
     chip_keys,
+    device_returns,
     bank_payouts,
     traders,
 )

@@ -12,7 +12,13 @@ from mesh.core.tables import Table, Tables
 KEY_KINDS: Final = frozenset({Kind.REVOCATION, Kind.DEVICE, Kind.BUNDLE_KEY, Kind.CARD_KEY, Kind.CHIP_KEY})
 """Kinds that a revoked device may safely read: any keys in them are encrypted for individual devices."""
 DECISION_KINDS: Final = frozenset({Kind.CASE_DECISION, Kind.CASE_RULING, Kind.TOP_UP_CREDIT})
-URGENT_KINDS: Final = DECISION_KINDS | {Kind.REVOCATION, Kind.FORK_PROOF, Kind.DOUBLE_SPEND, Kind.SUCCESSION}
+URGENT_KINDS: Final = DECISION_KINDS | {
+    Kind.REVOCATION,
+    Kind.FORK_PROOF,
+    Kind.DOUBLE_SPEND,
+    Kind.SUCCESSION,
+    Kind.DEVICE_RETURN,
+}
 """Managers' decisions, and kinds that withdraw trust from a device, a log, a wristband or a ledger epoch."""
 _INDEXED_KINDS: Final = KEY_KINDS | URGENT_KINDS
 

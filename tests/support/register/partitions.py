@@ -21,6 +21,7 @@ from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.offline_limits import ConfiguredLimits
+from mesh.core.revocation import parse_revocation
 from mesh.views.device_views import DeviceViews
 from reader.orders.intent import SalesState
 from reader.tap.checkout import Checkout
@@ -86,6 +87,19 @@ class Site:
         self.restart_ledger()
         self.gateway = Gateway(self, "gateway")
         self.readers = []
+        self.office = LogWriter(self.world.venue.device("site office", Role.MANAGER), Lane.CONTROL)
+
+    def publish(self, kind, body):
+        self.gateway.append(self.office, kind, body)
+        self.sync()
+
+    def revoke(self, device, *cutoff):
+        """Revoke a device, and tell every reader."""
+        body = self.world.venue.revocation(device, *cutoff)
+        self.publish(Kind.DEVICE, device.certificate.der)
+        self.publish(Kind.REVOCATION, body)
+        for reader in self.readers:
+            reader.view.revoke(parse_revocation(body, self.root))
 
     def reader(self, name):
         self.readers.append(Reader(self, name))
@@ -111,8 +125,8 @@ class Site:
         for reader in readers:
             reader.replica.pull(reader.gateway)
 
-    def top_up(self, till, amount_minor):
-        chip = self.world.chip(0)
+    def top_up(self, till, amount_minor, *, is_small=False):
+        chip = self.world.chip(0, is_small=is_small)
         assert till.perform(chip, Operation.TOP_UP, amount_minor)
         self.sync()
         return chip
@@ -120,6 +134,8 @@ class Site:
 
 class Reader(Counter):
     """A reader that is also a till."""
+
+    is_metered = False
 
     def __init__(self, site, name):
         device = site.world.device(name, Role.READER, Role.TILL)
@@ -130,7 +146,7 @@ class Reader(Counter):
 
     def restart(self, last_sale=None):
         views = self.replica.views
-        venue = VenueViews(views, bytes.hex, lambda: self.now_us, lambda: self.is_online)
+        venue = VenueViews(views, bytes.hex, lambda: self.now_us, lambda: self.is_online, is_metered=self.is_metered)
         venue.terms, venue.keys_by_id = lambda: self.world.terms, self.world.keys_by_id
         identity = ReaderIdentity(self.signer.certificate, self.signer, views.trust)
         sales = SalesState(last_sale=last_sale, partial=self.half, approvals=views.approvals.own_outstanding())

@@ -67,6 +67,22 @@ async def test_older_event_has_no_codes_and_replaces_by_number(tmp_path):
         assert order.amount_minor == 2000
 
 
+async def test_only_the_managers_pin_overrides_an_order(tmp_path):
+    async with open_till(tmp_path) as (device, band, code):
+        reissue = f"reissue {wristband_number(band.card)}"
+        assert not (await parse_account_command(f"{reissue} code {code}", device, None)).is_overridden
+        for command in ("payout", "pay out", reissue):
+            assert (await parse_account_command(f"{command} override {PIN}", device, None)).is_overridden
+        with pytest.raises(LocalError, match="wrong manager's PIN"):
+            await parse_account_command("payout override", device, None)
+
+
+async def test_event_without_a_pin_has_no_override(tmp_path):
+    async with open_till(tmp_path, override_pin=None) as (device, _band, _code):
+        with pytest.raises(LocalError, match="has no manager's PIN"):
+            await parse_account_command(f"payout override {PIN}", device, None)
+
+
 async def test_replacement_needs_the_code_or_a_recorded_override(tmp_path):
     async with open_till(tmp_path) as (device, band, code):
         number, overrides = wristband_number(band.card), device.views.reissue_overrides

@@ -1,4 +1,4 @@
-"""A record written by a revoked reader is accepted only if a valid entry confirms it."""
+"""A record written by a revoked reader is accepted if a valid entry confirms it, or its account covers it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mesh.shell.storage.store import BatchStore, Durability
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import ValidWristband
 from reader.program.app import identity_of
-from reader.tap.venue_views import ANY_WRITER, VenueViews
+from reader.tap.venue_views import VenueViews
 from reader.wristbands.authorisation import (
     AuthorisingDevice,
     DeclineReason,
@@ -40,7 +40,7 @@ class Checkout:
 
     def __init__(self, device: Device) -> None:
         self.device = device
-        self.venue = VenueViews(device.views, lambda log_id: log_id.hex())
+        self.venue = VenueViews(device.views, lambda log_id: log_id.hex(), has_peers=lambda: False)
 
     async def revoke(self, seq: int, number: int = 1) -> None:
         body = VENUE.revocation(STOLEN, (SOLD, seq), number=number)
@@ -49,7 +49,7 @@ class Checkout:
     def standing(self, band: Wristband) -> WristbandStanding:
         record = band.record
         assert record is not None
-        writer = record.reader if band.mac_key is None else ANY_WRITER
+        writer = record.reader if band.mac_key is None else None
         return self.venue.standing(band.card, record_hash(band.sealed), record.parent, bytes(16), writer)
 
     def sale(self, band: Wristband) -> object:
@@ -58,7 +58,9 @@ class Checkout:
         assert record is not None
         shown = ValidWristband(record, band.sealed, idle=0, previous=None)
         terms = VenueTerms(band.event, bytes(16), Currency("EUR", 2), 5000, NO_DOCUMENT)
-        presented = PresentedWristband(band.card, shown, self.standing(band))
+        presented = PresentedWristband(
+            band.card, shown, self.standing(band), self.venue.settlement_status(band.card, record)
+        )
         device = AuthorisingDevice(identity_of(self.device).roles, key_id(BAR.public_key))
         return authorise(TapRequest(Operation.SALE, 100), presented, terms, device, self.venue.name_of)
 
@@ -87,17 +89,12 @@ async def checkout(tmp_path: Path) -> AsyncIterator[Checkout]:
 
 
 @pytest.mark.proves("M7")
-async def test_record_after_the_cutoff_is_declined_until_it_is_raised(checkout: Checkout) -> None:
-    assert not isinstance(checkout.sale(BAND), TapRefusal)
+async def test_record_after_the_cutoff_pays_because_its_account_covers_it(checkout: Checkout) -> None:
     await checkout.revoke(1)
-    refusal = checkout.sale(BAND)
-    assert isinstance(refusal, TapRefusal)
-    assert refusal.reason is DeclineReason.UNVOUCHED
-    assert "Nothing was charged" in refusal.staff
-    assert refusal.attendee == GO_TO_TILL
-    assert refusal.taps == ()
-    await checkout.revoke(2, number=2)
+    assert checkout.standing(BAND).unvouched == "gone"
     assert not isinstance(checkout.sale(BAND), TapRefusal)
+    await checkout.revoke(2, number=2)
+    assert checkout.standing(BAND).unvouched is None
 
 
 @pytest.mark.proves("M7")
@@ -115,6 +112,9 @@ async def test_balance_forged_with_a_revoked_key_is_declined(checkout: Checkout)
     refusal = checkout.sale(forged)
     assert isinstance(refusal, TapRefusal)
     assert refusal.reason is DeclineReason.UNVOUCHED
+    assert "Nothing was charged" in refusal.staff
+    assert refusal.attendee == GO_TO_TILL
+    assert refusal.taps == ()
 
 
 @pytest.mark.proves("B10")
@@ -145,7 +145,7 @@ async def test_mac_record_of_a_cancelled_tap_pays_after_an_unrelated_revocation(
 
 
 @pytest.mark.proves("M7")
-async def test_after_a_revocation_mac_records_need_their_tap_entry(
+async def test_after_a_revocation_mac_records_need_a_known_top_up(
     checkout: Checkout,
 ) -> None:
     """Every device has the key: a stolen one could write any balance in anybody's name."""
@@ -156,7 +156,7 @@ async def test_after_a_revocation_mac_records_need_their_tap_entry(
     await checkout.revoke(2)
     refusal = checkout.sale(small)
     assert isinstance(refusal, TapRefusal) and refusal.reason is DeclineReason.UNVOUCHED
-    assert "may have been last used at gone" in refusal.staff
+    assert "cannot confirm" in refusal.staff
     checkout.device.views.fold(
         validate_batch(issued.log_id, issued.entries), parse_genesis(issued.entries[0], VENUE.root), None
     )

@@ -1,0 +1,45 @@
+"""Whether a balance may have been forged with the key of a revoked device that is still missing.
+
+A signed record names its writer, so one that shows more than its account is declined. Any holder of the shared key may
+have written a MAC record, and an honest guest's shows more while a top-up is in transit. It therefore pays up to its
+account. Later records inherit that limit, because an honest bar copies a forged balance into the record that it writes.
+"""
+
+from __future__ import annotations
+
+from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
+from mesh.entries.wristband_record import PACKED_VERSION, WristbandRecord, decode_record, record_hash
+from mesh.views.device_views import DeviceViews
+from mesh.views.membership.returns import may_have_mac_key
+
+
+def missing_signer(views: DeviceViews, card: bytes, digest: bytes, writer: bytes) -> str | None:
+    """Name the missing device with the key id `writer`, unless a trusted entry confirms the record with this hash."""
+    name = next((one.name for one in views.devices.sealing(writer) if views.returns.is_missing(one.serial)), None)
+    if name is None or views.cards.writes(card, digest) or views.cards.given_up_by(digest[:HASH_PREFIX_BYTES]):
+        return None
+    return name
+
+
+def may_be_forged(views: DeviceViews, record: WristbandRecord) -> bool:
+    """Return True for a MAC record whose balance nothing confirms, while a device with that key is missing."""
+    if record.version != PACKED_VERSION:
+        return False
+    missing = filter(views.returns.is_missing, views.trust.revocations.serials())
+    is_exposed = any(may_have_mac_key(views.devices.by_serial(serial), views.venue.document()) for serial in missing)
+    return is_exposed and not _is_confirmed(views, record)
+
+
+def _is_confirmed(views: DeviceViews, record: WristbandRecord) -> bool:
+    """Return True if valid taps lead to the record from a blank chip, or from a balance that the ledger approved."""
+    card, current = record.card, record_hash(record.encode())[:HASH_PREFIX_BYTES]
+    counted = {txn for txn in views.cards.account(card).counted if txn.operation != MOVED_AWAY}
+    writes = {txn.written: (txn, data) for txn, data in views.cards.taps(card) if txn in counted}
+    responses = ((one.record, views.checks.answer(card, one.subject)) for one in views.approvals.known(card))
+    approved = {checked: response.allowed_minor for checked, response in responses if response is not None}
+    while current in writes:
+        txn, data = writes.pop(current)
+        current = txn.consumed
+        if current in approved and approved[current] >= decode_record(data).balance - txn.delta_minor:
+            return True
+    return current == BLANK

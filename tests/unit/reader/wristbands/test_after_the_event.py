@@ -1,0 +1,57 @@
+"""Once the office can pay balances by bank, a till moves them only with the ledger's approval or a manager's PIN."""
+
+from contextlib import closing
+
+import pytest
+
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.night_mark import NightEvent, NightMark
+from reader.orders.intent import Basket
+from reader.tap.events import Arm
+from tests.support.register.checkout import greens, reds
+from tests.support.register.partitions import Site
+
+
+@pytest.fixture
+def site(tmp_path):
+    with closing(Site(tmp_path)) as site:
+        site.publish(Kind.NIGHT_MARK, NightMark(NightEvent.EVENT_ENDED, 1).encode())
+        yield site
+
+
+@pytest.fixture
+def till(site):
+    site.publish(Kind.DEVICE, site.service.certificate.der)
+    return site.reader("Till")
+
+
+def test_payouts_and_reissues_need_the_ledger(site, till):
+    chip, new = site.top_up(till, 2000), site.world.chip(0)
+    till.is_online = False
+    assert not till.pay_out(chip) and not till.reissue(chip, new)
+    assert ["the event has ended" in red.refusal.staff for red in reds(till.screens)] == [True, True]
+    assert till.pay(chip, 500)
+    till.is_online = True
+    assert till.reissue(chip, new) == till.pay_out(new) == 1500
+
+
+@pytest.mark.parametrize(("balance_minor", "is_paid"), [(15_000, True), (15_001, False)])
+def test_manager_overrides_the_check_within_the_offline_limits(site, till, balance_minor, is_paid):
+    chip = site.top_up(till, balance_minor)
+    till.is_online = False
+    till.happens(Arm(Basket(Operation.PAYOUT, 0, b"t" * 16, is_overridden=True)))
+    assert bool(greens(till.hold(chip))) == is_paid
+
+
+def test_resumed_event_pays_out_offline(site, till):
+    chip = site.top_up(till, 2000)
+    site.publish(Kind.NIGHT_MARK, NightMark(NightEvent.EVENT_RESUMED, 1).encode())
+    till.is_online = False
+    assert till.pay_out(chip)
+
+
+def test_event_without_a_ledger_pays_out_offline(site):
+    till = site.reader("Till")
+    chip = site.top_up(till, 2000)
+    till.is_online = False
+    assert till.pay_out(chip)
