@@ -31,14 +31,16 @@ from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
 from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
-from mesh.entries.tap_body import decode_abort, decode_taps
+from mesh.entries.tap_body import decode_taps
 from mesh.entries.tap_validation import LogAuthor, TapRejection, author_of, validate_taps
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
-from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.errors import PeerError
 from mesh.views.membership.devices import DevicesView
-from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_last_seen, gap_ending_at, known_record
+from mesh.views.wristbands.gap_search import find_gaps
+from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_last_seen, known_record
 from mesh.views.wristbands.view import WristbandsView
+from mesh.views.wristbands.witnesses import WristbandSource, WriterProof
 
 
 class EntryLocation(NamedTuple):
@@ -142,8 +144,6 @@ class RecoveryView:
         self._written: set[bytes] = set()
         self._witnesses: dict[bytes, dict[bytes, EntryLocation]] = {}
         """For each record that no stored tap wrote, by hash prefix: the bytes as read, and the tap that read them."""
-        self._aborted: defaultdict[bytes, set[bytes]] = defaultdict(set)
-        """The log keys of the devices that aborted a record, by its hash prefix."""
         self._acknowledgements: defaultdict[bytes, list[tuple[AcknowledgedHead, int, bytes]]] = defaultdict(list)
         """By log: each unverified head, with the kind and body of the entry that states it."""
 
@@ -165,9 +165,6 @@ class RecoveryView:
         match log.genesis.lane:
             case Lane.MONEY:
                 self._fold_taps(run, log.author)
-                for fields in run.fields:
-                    if fields[KIND] == Kind.ABORT:
-                        self._fold_abort(fields[BODY], log.author)
             case Lane.CONTROL:
                 for fields in run.fields:
                     if fields[KIND] in ACKNOWLEDGEMENT_KINDS:
@@ -189,12 +186,6 @@ class RecoveryView:
             if witness and consumed not in self._written:
                 location, locations = EntryLocation(batch.log_id, fields[SEQ]), self._witnesses.setdefault(consumed, {})
                 locations[witness] = min(location, locations.get(witness, location))
-
-    def _fold_abort(self, body: bytes, author: LogAuthor) -> None:
-        try:
-            self._aborted[decode_abort(body).written_hash[:HASH_PREFIX_BYTES]].add(author.log_key)
-        except PeerError:
-            return
 
     def _fold_acknowledgement(self, fields: Fields) -> None:
         kind, body = fields[KIND], fields[BODY]
@@ -237,53 +228,27 @@ class RecoveryView:
         """Return every gap that ends in a record signed by any device, ordered by wristband and seq."""
         return self._find_gaps(frozenset())[0]
 
-    def _signed_records(self) -> dict[bytes, tuple[bytes, DeviceCertificate, EntryLocation]]:
-        """Return the correctly signed records that no stored tap wrote, by hash prefix."""
-        records = {}
-        for hashed, locations in self._witnesses.items():
-            candidates = [(location, data, self._devices.sealer(data)) for data, location in locations.items()]
-            proven = [(location, data, signer) for location, data, signer in candidates if signer is not None]
-            if proven:
-                location, data, signer = min(proven, key=lambda item: (item[0], item[1]))
-                records[hashed] = (data, signer, location)
-        return records
-
     def _find_gaps(self, serials: frozenset[int]) -> tuple[tuple[WitnessedGap, ...], tuple[UnverifiedRecord, ...]]:
-        signed = self._signed_records()
-        claimed = {device_key_id(device) for device in self._devices.all() if device.serial in serials}
-        by_wristband: defaultdict[bytes, list[bytes]] = defaultdict(list)
-        unverified = []
-        for hashed, locations in self._witnesses.items():
-            witness, location = min(locations.items(), key=lambda item: item[1])
-            wristband = decode_record(witness[:RECORD_BYTES]).card
-            if hashed in signed:
-                by_wristband[wristband].append(hashed)
-            elif any(is_writer(witness, key) for key in claimed):
-                unverified.append(UnverifiedRecord(wristband, location, self._claimed_gap(witness)))
-        witnessed = []
-        for wristband, hashes in by_wristband.items():
-            known = self._known_records(wristband, (signed[hashed][0] for hashed in hashes))
-            for hashed in hashes:
-                data, signer, location = signed[hashed]
-                gap = gap_ending_at(known_record(decode_record(data[:RECORD_BYTES])), known)
-                is_aborted = signer.log_key in self._aborted.get(hashed, ())
-                witnessed.append(WitnessedGap(wristband, gap, signer.serial, location, is_aborted))
+        source, by_wristband = WristbandSource(self._wristbands, self._devices), defaultdict(list)
+        shown_in = {data: location for locations in self._witnesses.values() for data, location in locations.items()}
+        for data in sorted(shown_in, key=lambda data: (shown_in[data], data)):
+            by_wristband[decode_record(data[:RECORD_BYTES]).card].append(source.verify(data))
+        witnessed, unverified = [], []
+        for card, witnesses in by_wristband.items():
+            signed = [witness for witness in witnesses if witness.proof is WriterProof.SIGNATURE]
+            for gap in find_gaps(self._wristbands, card, signed):
+                serial, location = gap.witness.writers[0].serial, shown_in[gap.witness.sealed]
+                witnessed.append(WitnessedGap(card, gap.amounts, serial, location, gap.is_aborted))
+            for gap in find_gaps(self._wristbands, card, witnesses):
+                if gap.witness not in signed and any(writer.serial in serials for writer in gap.witness.writers):
+                    said = gap.amounts if gap.witness.proof is WriterProof.MAC else None
+                    unverified.append(UnverifiedRecord(card, shown_in[gap.witness.sealed], said))
         ordered = sorted(witnessed, key=lambda write: (write.card, write.gap.last_seq, write.shown_in))
         return tuple(ordered), tuple(sorted(unverified, key=lambda write: (write.card, write.shown_in)))
 
-    def _claimed_gap(self, witness: bytes) -> Gap | None:
-        """Return the gap that a record with a MAC implies. It may span other such records of the same wristband."""
-        if witness[0] != PACKED_VERSION:
-            return None
-        record = decode_record(witness[:RECORD_BYTES])
-        return gap_ending_at(known_record(record), self._known_records(record.card))
-
-    def _known_records(self, wristband: bytes, signed: Iterable[bytes] = ()) -> list[KnownRecord]:
-        """Return the wristband's records that stored taps wrote, plus those in `signed`."""
+    def _known_records(self, wristband: bytes) -> list[KnownRecord]:
         taps = self._wristbands.taps(wristband)
-        records = [written for txn, written in taps if txn.operation != MOVED_AWAY]
-        records += [data[:RECORD_BYTES] for data in signed]
-        return [known_record(decode_record(record)) for record in set(records)]
+        return [known_record(decode_record(written)) for txn, written in taps if txn.operation != MOVED_AWAY]
 
     def _total_balance(self) -> int:
         return sum(balance_last_seen(self._known_records(wristband)) for wristband in self._wristbands.cards())

@@ -51,7 +51,7 @@ class HeldCases:
         account = self.account(card)
         transactions = (*account.counted, *account.uncounted)
         try:
-            return has_gaps(transactions, self._cards.given_up_by, self._record_consumed)
+            return has_gaps(transactions, self._cards.given_up_by, self._record_consumed, account.adjustments)
         except _EntryNotStored:
             return True
 

@@ -1,7 +1,7 @@
 """Lower bounds for the money in entries that are not stored here. There are two kinds of evidence.
 
-* A stored tap read a wristband record that no stored tap wrote (:mod:`mesh.views.wristbands.gaps`). The record names
-  its writer. If the record before it is unknown too, other devices may have made the earlier writes.
+* A stored tap read a wristband record that no stored tap wrote (:mod:`mesh.views.wristbands.gap_search`). The record
+  names its writer. If the record before it is unknown too, other devices may have made the earlier writes.
 * The ledger has acknowledged more of a log than is stored here, with the sum of its sales.
 
 Both can describe the same taps, so they are not added. A record that only a reissue names is a till's unsigned claim,
@@ -11,25 +11,17 @@ so it is reported apart from these, and holds no night open.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
 
-from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import SELLING
 from mesh.entries.end import UnfinishedTap
-from mesh.entries.transaction import MOVED_AWAY
-from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, key_id
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import MoneyLog
 from mesh.views.night.scope import NightIndex
 from mesh.views.night.wristbands import TapReader
-from mesh.views.wristbands.gaps import KnownRecord, balance_fall, gap_ending_at, known_record
-from mesh.views.wristbands.missing_writes import missing_records, unexplained_reads
-
-WRISTBANDS_MAX: Final = 1000
-"""The most wristbands whose gaps are examined. Each takes a signature check, and fewer still give a lower bound."""
+from mesh.views.wristbands.gap_search import HistoryGap, find_gaps
+from mesh.views.wristbands.witnesses import WitnessedRecord, WriterProof
 
 
 @dataclass(slots=True)
@@ -60,14 +52,6 @@ class MissingMoney:
         return bool(self.at_least_minor or self.shared_debits_minor or self.shared_credits_minor)
 
 
-class _MissingWrites(NamedTuple):
-    writer: DeviceCertificate
-    witness: tuple[bytes, int]
-    is_single: bool
-    debits_minor: int
-    credits_minor: int
-
-
 def find_missing_money(
     holdings: Holdings, reader: TapReader, cards: list[bytes], logs: Mapping[bytes, MoneyLog]
 ) -> defaultdict[int | None, MissingMoney]:
@@ -84,13 +68,14 @@ def find_missing_on_wristbands(
     """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
     unfinished = _unfinished_amounts(holdings.views)
-    writers = _Writers(holdings)
-    for card in sorted(cards)[:WRISTBANDS_MAX]:
-        for writer, witness, is_single, debits_minor, credits_minor in _missing_writes(holdings, reader, writers, card):
-            found = missing[writer.serial]
-            if is_single and (writer.serial, card, debits_minor + credits_minor) in unfinished:  # It has no entry.
+    for card in sorted(cards):
+        for gap in filter(_lacks_entries, find_gaps(reader.source.cards, card, _proven_records(reader, card))):
+            serial, (is_single, debits_minor, credits_minor) = gap.witness.writers[0].serial, _amounts(gap)
+            found = missing[serial]
+            if is_single and (serial, card, debits_minor + credits_minor) in unfinished:  # It has no entry.
                 continue
-            found.witnesses.append(witness)
+            if (tap := gap.witness.tap) is not None:
+                found.witnesses.append((reader.log_ids[tap.log], tap.seq))
             if is_single:
                 found.debits_minor += debits_minor
                 found.credits_minor += credits_minor
@@ -102,24 +87,17 @@ def find_missing_on_wristbands(
 
 def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: list[bytes]) -> Counter[str]:
     """Return the amounts that only the reissues of these wristbands show, by the name of the last writer."""
-    amounts, writers = Counter[str](), _Writers(holdings)
-    unfinished = _unfinished_amounts(holdings.views)
+    amounts, unfinished = Counter[str](), _unfinished_amounts(holdings.views)
     for card in cards:
-        taps = holdings.views.cards.taps(card)
-        transactions = tuple(txn for txn, _ in taps)
-        missing = missing_records(transactions, reader.record_consumed)
-        records = {consumed: reader.record_consumed(txn) for consumed, txn in missing.items()}
-        known = {*map(_known, records.values()), *(_known(data) for txn, data in taps if txn.operation != MOVED_AWAY)}
+        gaps = find_gaps(reader.source.cards, card, reader.source.witnesses(card))
         # The gap that ends at a record which a tap read may include any earlier write.
-        read = (records[txn.consumed] for txn in unexplained_reads(transactions) if txn.consumed in records)
-        read_seq = max((_known(data).seq for data in read), default=0)
-        for consumed, data in records.items():
-            record, writer = _known(data), writers.named_in(data)
-            if record.seq <= read_seq or writer is None or writer.log_key in holdings.views.cards.given_up_by(consumed):
-                continue
-            is_single, debits_minor, credits_minor = _amounts(record, known)
-            if not is_single or (writer.serial, card, debits_minor + credits_minor) not in unfinished:
-                amounts[writer.name] += debits_minor + credits_minor
+        read = (gap for gap in gaps if gap.witness.proof is not WriterProof.REISSUE and not gap.is_untrusted)
+        read_seq = max((gap.record.seq for gap in read), default=0)
+        for gap in filter(_lacks_entries, gaps):
+            if gap.record.seq > read_seq and len(gap.witness.writers) == 1:
+                (writer,), (is_single, debits_minor, credits_minor) = gap.witness.writers, _amounts(gap)
+                if not is_single or (writer.serial, card, debits_minor + credits_minor) not in unfinished:
+                    amounts[writer.name] += debits_minor + credits_minor
     return amounts
 
 
@@ -148,45 +126,24 @@ def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:
     )
 
 
-def _missing_writes(holdings: Holdings, reader: TapReader, writers: _Writers, card: bytes) -> Iterator[_MissingWrites]:
-    taps = holdings.views.cards.taps(card)
-    reads = {txn.consumed: txn for txn in unexplained_reads(tuple(txn for txn, _ in taps))}
-    records = ((reader.tap(txn).witness, txn) for txn in reads.values())
-    shown = {_known(record): (writer, txn) for record, txn in records if (writer := writers.find(record)) is not None}
-    known = {*shown, *(_known(written) for txn, written in taps if txn.operation != MOVED_AWAY)}
-    for record, (writer, txn) in shown.items():
-        if writer.log_key not in holdings.views.cards.given_up_by(record.hash):
-            yield _MissingWrites(writer, (reader.log_ids[txn.log], txn.seq), *_amounts(record, known))
+def _proven_records(reader: TapReader, card: bytes) -> list[WitnessedRecord]:
+    """Return the records with a known writer. A small chip has no signature, so its reader has to be believed."""
+    return [one for one in reader.source.witnesses(card) if one.proof >= WriterProof.MAC and len(one.writers) == 1]
 
 
-def _amounts(record: KnownRecord, known: Collection[KnownRecord]) -> tuple[bool, int, int]:
-    """Return whether the gap that ends at `record` is one write, and lower bounds for its debits and credits."""
-    gap = gap_ending_at(record, known)
-    if gap.spent_minor is not None and gap.credited_minor is not None:
-        return gap.writes == 1, gap.spent_minor, gap.credited_minor
-    seqs = {other.seq for other in known}
-    if len(seqs) < len(known) or record.seq - 1 in {0, *seqs}:  # A clone: it is unknown where the gap begins.
+def _lacks_entries(gap: HistoryGap) -> bool:
+    return not (gap.is_untrusted or gap.is_aborted)
+
+
+def _amounts(gap: HistoryGap) -> tuple[bool, int, int]:
+    """Return whether the gap is one write, and lower bounds for its debits and credits that are not posted."""
+    amounts = gap.amounts
+    if amounts.spent_minor is not None and amounts.credited_minor is not None and not gap.posted_minor:
+        return gap.writes == 1, amounts.spent_minor, amounts.credited_minor
+    if gap.writes == 1 or not gap.is_change_exact:
         return False, 0, 0
-    fall_minor = balance_fall(record, known)  # The offline limits were renewed, so only the net amount is known.
-    return False, max(0, fall_minor), max(0, -fall_minor)
-
-
-def _known(record: bytes) -> KnownRecord:
-    return known_record(decode_record(record[:RECORD_BYTES]))
-
-
-class _Writers:
-    def __init__(self, holdings: Holdings) -> None:
-        self._devices = holdings.views.devices
-        self._key_ids = [(key_id(device.log_key), device) for device in self._devices.all() if device.roles & SELLING]
-
-    def find(self, witness: bytes) -> DeviceCertificate | None:
-        """Return the device that signed a record. A small chip has no signature, so its reader has to be believed."""
-        return self.named_in(witness) if witness[0] == PACKED_VERSION else self._devices.sealer(witness)
-
-    def named_in(self, record: bytes) -> DeviceCertificate | None:
-        named = [device for key, device in self._key_ids if is_writer(record, key)]
-        return named[0] if len(named) == 1 else None
+    change_minor = gap.change_minor - gap.posted_minor  # Only the net amount is known.
+    return False, max(0, -change_minor), max(0, change_minor)
 
 
 def _settled_elsewhere(holdings: Holdings, logs: Mapping[bytes, MoneyLog]) -> Iterator[tuple[int | None, bytes, int]]:

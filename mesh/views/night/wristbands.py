@@ -17,6 +17,7 @@ from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.losses import WristbandLoss, explain_losses, suspense_transactions
 from mesh.views.wristbands.missing_writes import has_gaps, record_consumed, unexplained_reads
 from mesh.views.wristbands.overview import scan_wristbands
+from mesh.views.wristbands.witnesses import WristbandSource
 
 
 class AttributedLoss(NamedTuple):
@@ -47,6 +48,7 @@ class TapReader:
         self._holdings = holdings
         self.log_ids = holdings.views.cards.log_ids()
         self.tap = cache(self._read)
+        self.source = WristbandSource(holdings.views.cards, holdings.views.devices, self.tap)
 
     def is_revoked(self, log: int) -> bool:
         return self._holdings.views.trust.is_revoked(self.log_ids[log])
@@ -85,7 +87,9 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
         if any(txn.operation == MOVED_AWAY for txn in transactions):
             findings.replaced.append(card)
         is_overdrawn = account.balance_minor < 0
-        is_waiting = is_overdrawn and has_gaps(transactions, views.cards.given_up_by, reader.record_consumed)
+        is_waiting = is_overdrawn and has_gaps(
+            transactions, views.cards.given_up_by, reader.record_consumed, account.adjustments
+        )
         for loss in explain_losses(account, in_suspense, reader.is_revoked, has_gaps=is_waiting):
             devices = tuple(holdings.geneses[log_ids[log]].certificate for log in loss.logs)
             findings.losses.append(AttributedLoss(card, loss, devices))

@@ -62,7 +62,7 @@ class WristbandSource(NamedTuple):
 
     cards: Wristbands
     devices: DevicesView
-    load_tap: Callable[[Transaction], TapBody | None]
+    load_tap: Callable[[Transaction], TapBody | None] = lambda txn: None
     """Returns None if the entry is not stored."""
 
     def witnesses(self, card: bytes, seen: Iterable[bytes] = ()) -> list[WitnessedRecord]:
@@ -70,10 +70,10 @@ class WristbandSource(NamedTuple):
         taps = {txn: tap for txn in witnessing_taps(self.cards, card) if (tap := self.load_tap(txn)) is not None}
         virtual = {record_after_reissue(tap.about) for txn, tap in taps.items() if txn.operation == MOVED_AWAY}
         records = {txn: tap.about if txn.operation == MOVED_AWAY else tap.witness for txn, tap in taps.items()}
-        consumed = [self._verify(record, txn) for txn, record in records.items() if record not in virtual]
-        return [*consumed, *map(self._verify, seen)]
+        consumed = [self.verify(record, txn) for txn, record in records.items() if record not in virtual]
+        return [*consumed, *map(self.verify, seen)]
 
-    def _verify(self, sealed: bytes, tap: Transaction | None = None) -> WitnessedRecord:
+    def verify(self, sealed: bytes, tap: Transaction | None = None) -> WitnessedRecord:
         if (signer := self.devices.sealer(sealed)) is not None:
             log_key = None if signer.serial in self.cards.trust.revocations else signer.log_key
             return WitnessedRecord(sealed, log_key, WriterProof.SIGNATURE, (signer,), tap)
