@@ -10,7 +10,7 @@ older version of the money rules. Amounts are in the currency's minor unit.
 
 The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md, cases.md and settlement.md. Start
 reading at `audit`. `signed_logs.py` verifies the entries. `history_audit.py` implements disputes.md,
-`payout_audit.py` payouts.md, and `sales_audit.py` sales.md.
+`payout_audit.py` payouts.md, `adjustment_audit.py` adjustments.md, and `sales_audit.py` sales.md.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 sys.path.append(str(Path(__file__).parent))  # This file may be loaded by its path.
+import adjustment_audit
 import history_audit
 import payout_audit
 import sales_audit
@@ -63,7 +64,7 @@ from signed_logs import (
 CATALOGUE, TAP, ABORT, REIMBURSEMENT = 9, 16, 17, 21
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
 ADJUSTMENT = 35
-LATEST_RULES = 4
+LATEST_RULES = 5
 VENUE_ACCOUNT = ("top_up_cash", "top_up_cash", "venue_sales", "venue_sales", "venue_sales", "top_up_cash", "moved")
 
 # Schemas of entry bodies, in the notation of `signed_logs.py`.
@@ -105,6 +106,10 @@ class Ledger:
     claimed: set[tuple[bytes, bytes]] = field(default_factory=set)
     """The records at which a claim can make a case without a double spend."""
     payouts: list[payout_audit.Payout] = field(default_factory=list)
+    in_suspense: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
+    """The change of balance of each tap that was posted to suspense, by (wristband, hash prefix of its new record)."""
+    adjustments: dict[bytes, list[adjustment_audit.Adjustment]] = field(default_factory=dict)
+    """Those in effect, by wristband. They are in `accounts` and `balances`, but not in `by_device` or `registers`."""
 
 
 def parse_abort(entry: Entry, _: Log) -> Any:
@@ -196,11 +201,15 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
     # The void of an untrusted sale is posted to suspense too.
     for tap in deduplicator.admit([tap for tap in unaborted if tap.entry.id not in trusted or tap.operation == VOID]):
         post(ledger, tap, "suspense")
-        ledger.accounts["suspense"] -= sum(change for change, _ in tap.sides.values())
+        for wristband, (change, _) in tap.sides.items():
+            ledger.accounts["suspense"] -= change
+            ledger.in_suspense[wristband, tap.written.hash[:16]] += change
     # A shift reports a tap that a later shift aborts, so the registers also need the aborted taps and their aborts.
     payments = {tap.entry.id for tap in taps if tap.operation in (SALE, VOID, REFUND)}
     aborted = payments - {tap.entry.id for tap in unaborted}
     ledger.registers = read_registers(logs, ledger.posted_taps | aborted | aborts.entry_ids)
+    taps_of = group_taps(taps)
+    apply_adjustments(ledger, claims.adjustments, taps_of, aborts)
     if rules >= 4:
         apply_claims(ledger, build_histories(valid_taps, taps), claims)
         apply_payouts(ledger, logs, trusted)
@@ -208,11 +217,11 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         apply_reimbursements(ledger, claims)
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}
     ledger.forks = ledger.double_spends | ledger.forks
-    taps_of = group_taps(taps)
     for wristband, balance in ledger.balances.items():
         ledger.accounts["card_liability"] -= max(0, balance)
         if balance < 0:
-            ledger.accounts["suspense" if has_gap(wristband, taps_of[wristband], aborts) else "loss"] -= balance
+            is_waiting = has_gap(wristband, taps_of[wristband], aborts, ledger.adjustments.get(wristband, []))
+            ledger.accounts["suspense" if is_waiting else "loss"] -= balance
     return ledger
 
 
@@ -223,6 +232,7 @@ class Claims:
     reimbursements: list[Reimbursement]
     decisions: list[Decision]
     top_up_credits: list[TopUpCredit]
+    adjustments: list[adjustment_audit.Adjustment] = field(default_factory=list)
 
     def of(self, wristband: bytes) -> Claims:
         return Claims(
@@ -245,6 +255,7 @@ def read_claims(logs: dict[bytes, Log], trusted: set[bytes], aborts: Aborts, rul
         read(parse_reimbursement, MONEY, {REIMBURSEMENT: 1}),
         history_audit.effective_decisions(read(parse_decision, CONTROL, {CASE_DECISION: 3, CASE_RULING: 4})),
         read(parse_top_up_credit, CONTROL, {TOP_UP_CREDIT: 4}),
+        read(adjustment_audit.parse_adjustment, CONTROL, {adjustment_audit.MANAGER_ADJUSTMENT: 5}),
     )
 
 
@@ -285,10 +296,26 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
             ledger.forks[wristband, consumed] = [history.stored[step.entry_id] for step in steps]
         ledger.claimed.update(claim[:2] for claim in (*own.reimbursements, *own.decisions))
         credit = history_audit.reimburse(history, own.reimbursements, own.decisions)
-        credit += history_audit.credit_missing_top_ups(history, own.top_up_credits)
+        posted = adjustment_audit.posted_top_ups(ledger.adjustments.get(wristband, []))
+        credit += max(0, history_audit.credit_missing_top_ups(history, own.top_up_credits) - posted)
         if credit:
             ledger.balances[wristband] += credit
             ledger.accounts["borne_by_venue"] += credit
+
+
+def apply_adjustments(
+    ledger: Ledger, signed: list[adjustment_audit.Adjustment], taps_of: dict[bytes, list[Tap]], aborts: Aborts
+) -> None:
+    """Post the managers' adjustments that are in effect (rules 5)."""
+    by_wristband, aborted = defaultdict(list), {record[:16] for record, keys in aborts.by_record.items() if keys}
+    for one in signed:
+        by_wristband[one.wristband].append(one)
+    for wristband, own in by_wristband.items():
+        ledger.adjustments[wristband] = adjustment_audit.in_effect(own, taps_of[wristband], ledger.in_suspense, aborted)
+        for one in ledger.adjustments[wristband]:
+            adjustment_audit.post(ledger.accounts, one, ledger.in_suspense)
+            if wristband:
+                ledger.balances[wristband] += one.balance
 
 
 def parse_payout_entry(entry: Entry, log: Log) -> Any:
@@ -404,8 +431,8 @@ def apply_reimbursements(ledger: Ledger, claims: Claims) -> None:
             credit(one.wristband, one.consumed, others, one.amount, one.cap)
 
 
-def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts) -> bool:
-    """Return True if a tap read a record of this wristband that no known tap, reissue or abort explains."""
+def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts, fills: list[adjustment_audit.Adjustment]) -> bool:
+    """Return True if a tap read a record of this wristband that no known tap, reissue, abort or fill explains."""
     written = {tap.written.hash for tap in taps if tap.written.wristband == wristband}
     replaced = {tap.replaces for tap in taps if tap.replaces and tap.replaces.wristband == wristband}
     after_reissue = {
@@ -415,6 +442,7 @@ def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts) -> bool:
     for record in replaced | {tap.read for tap in taps if tap.read and tap.read.wristband == wristband}:
         is_aborted = any(map(record.is_written_by, aborts.by_record[record.hash]))
         is_known = record.hash in written or record.data in after_reissue
+        is_known |= any(one.covers(record.hash[:16], history_audit.seq(record)) for one in fills)
         if not is_known and not (is_aborted and any(map(record.follows, {bytes(8), *written}))):
             return True
     return False
@@ -546,6 +574,12 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
             {"id": one.id.hex(), "run": one.run.hex(), "card": one.wristband.hex(), "amount": one.amount}
             | {"account": one.account, "state": one.state}
             for one in ledger.payouts
+        ],
+        "adjustments": [
+            {key: getattr(one, key) for key in ("reason", "balance", "sales", "top_ups", "trader", "due", "night")}
+            | {"card": wristband.hex(), "serial": one.serial and str(one.serial)}
+            for wristband, own in sorted(ledger.adjustments.items())
+            for one in own
         ],
         "balances": {wristband.hex(): balance for wristband, balance in sorted(ledger.balances.items())},
     }

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.office.progress import Progress
-from gateway.settlement.accounting.takings import TakingsReport
+from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, place_adjustments
 from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
@@ -45,11 +45,14 @@ class Sales:
     name_of: ProductNameLookup
     periods: Mapping[str, Period]
     """By the value of the query parameter `night`, which is empty for the whole event."""
+    adjustments: Sequence[PlacedAdjustment]
 
     def select(self, night: str) -> tuple[Period, TakingsReport]:
         if (period := self.periods.get(night)) is None:
             raise LocalError(f"night {night!r} has not begun, or its entries have not synced")
-        return period, self.index.report(period.scope.night, self.name_of)
+        report = self.index.report(period.scope.night, self.name_of)
+        report.add_adjustments(self.adjustments, period.scope.night)
+        return period, report
 
 
 class SalesReader:
@@ -76,4 +79,6 @@ class SalesReader:
         for night in nights:
             scope, finality = Scope(scope_kind(night), night.number), find_finality(holdings, night.number)
             periods[str(night.number)] = Period(scope, finality, drawers_of_night(shifts, night.number))
-        return Sales(event_config(views).currency, copy(self._index), product_names(views.catalogue.known()), periods)
+        adjustments = place_adjustments((one.body for one in views.cards.adjustments()), views)
+        currency, name_of = event_config(views).currency, product_names(views.catalogue.known())
+        return Sales(currency, copy(self._index), name_of, periods, adjustments)

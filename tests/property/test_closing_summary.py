@@ -1,4 +1,4 @@
-"""With bank payouts, the ledger, its closing summary, devices and the independent audit agree to the cent."""
+"""With bank payouts and adjustments, the ledger, its closing summary, devices and the independent audit agree."""
 
 from collections import Counter
 from dataclasses import replace
@@ -13,6 +13,7 @@ from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.takings_report import wristband_rows
 from mesh.core.kinds import Kind
+from tests.support.histories.adjustments import AdjustedHistory
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.decisions import upload
 from tests.support.histories.payouts import PaidOutHistory
@@ -69,3 +70,22 @@ def test_devices_and_the_night_report_agree_with_the_audit(seed):
     assert totals.lost_minor + totals.credited_top_ups_minor == accounts["loss"] + accounts["borne_by_venue"]
     report = replace(troubled_night(), money=money.places, totals=totals)
     assert sum(report.money_places().values()) == sum(report.money_sources().values())
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(6), quick=2))
+def test_adjustments_are_posted_alike_in_any_order(new_ledger, seed):
+    history = AdjustedHistory(seed)
+    arrived = history.deliveries()
+    with new_ledger(VENUE.root) as ledger:
+        upload(ledger, arrived.runs)
+        report, balances = ledger_report(ledger), ledger.reports.wristband_balances()
+        ledger.book_anew()
+        assert ledger_report(ledger) == report
+    audited = audit(arrived, history.rng, history.rules)
+    assert_matches_ledger(audited, report)
+    assert Counter(balances) == audited.balances
+    assert_matches_views(audited, build_views(arrived))
+    listed = Counter(borne_by_venue=sum(one["amount_minor"] for one in report["borne"]))
+    for loss in report["losses"]:
+        listed[loss["account"]] += loss["amount_minor"]
+    assert listed == Counter({name: audited.accounts[name] for name in ("loss", "suspense", "borne_by_venue")})

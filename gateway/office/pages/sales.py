@@ -16,7 +16,7 @@ from mesh.office.payouts.planning import event_config
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.views.night.provisional import find_finality
-from mesh.views.reports.labels import product_title, register_labels
+from mesh.views.reports.labels import product_title
 from mesh.views.sales.takings import sum_takings
 
 routes = Routes()
@@ -34,15 +34,15 @@ def sales_page(visit: Visit) -> Page:
     night = visit.query.get("night", "")
     sales = _read_sales(visit)
     period, report = sales.select(night)
-    labels, hours = register_labels(report.devices.values()), list(report.by_hour())
-    bars = [(labels[device.serial], takings) for device, takings in report.by_device()]
+    hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
     products = [(product_title(name), total) for name, total in sorted(report.products.by_name.items())]
     return Page(
         "sales.html",
         night=night,
         periods=sales.periods,
         period=period,
-        total=sum_takings(takings for _, takings in hours),
+        total=report.total(),
+        adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
         chart=chart_by_hour([(start_ms, takings.turnover_minor) for start_ms, takings in hours]) if hours else None,
         hours=hours,
         bars=sorted(bars, key=lambda row: -row[1].turnover_minor),

@@ -3,8 +3,8 @@
 Fast path: a wristband whose taps are all valid is stored as running sums, plus a fingerprint per tap. An independent
 new tap (`ledger.is_independent`) is added to the sums, at a cost that does not grow with the
 ledger. Any other change marks the wristband dirty, and it is recomputed from all its taps. A wristband with an invalid
-tap, a double spend or a reimbursement is stored as individual posting lines. A bank payout leaves the sums in use, and
-adds only its line in the account for transfers or donations.
+tap, a double spend or a cost to the venue is stored as individual posting lines. A bank payout or an expiry leaves the
+sums in use, and adds only the line in its own account.
 
 An overdraft is a loss, or in suspense while entries are missing. Later entries can change which, so overdrafts are
 classified only when totals are requested.
@@ -22,10 +22,12 @@ from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS, LedgerRows, WristbandSums
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.manager_adjustment import ManagerAdjustment
 from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount
+from mesh.views.wristbands.claims import signed_adjustments
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
@@ -152,11 +154,25 @@ class WristbandAccounts:
     def disputed(self) -> list[bytes]:
         """Return the sorted ids of the wristbands that may have a case. This scans all taps for gaps."""
         with_gaps = self._rows.unexplained_cards(BLANK, MOVED_AWAY, ENTRY_SEQ_MAX)
-        return sorted({*self._rows.irregular_cards(), *self._ingest.claims, *with_gaps})
+        return sorted({*self._rows.irregular_cards(), *dict(self.claims()), *with_gaps})
 
     def claims(self) -> list[tuple[bytes, list[ReimbursementClaim]]]:
-        """Return the reimbursement claims and managers' decisions, sorted by wristband."""
-        return sorted(self._ingest.claims.items())
+        """Return the tills' and managers' claims, sorted by wristband. Omit wristbands that have only adjustments."""
+        return sorted(
+            (wristband, claims)
+            for wristband, claims in self._ingest.claims.items()
+            if any(claim.kind != Kind.MANAGER_ADJUSTMENT for claim in claims)
+        )
+
+    def takings_adjustments(self) -> list[ManagerAdjustment]:
+        """Return the adjustments in effect of the wristbands that have one with sales or top-ups."""
+        wristbands = [
+            wristband
+            for wristband, claims in self._ingest.claims.items()
+            if any(one.body.sales_minor or one.body.top_ups_minor for one in signed_adjustments(claims))
+        ]
+        accounts = map(self.account, self._rows.prefetch_taps(sorted(wristbands)))
+        return [signed.body for account in accounts for signed in account.adjustments]
 
     def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
         ingest, rules = self._ingest, self._logs.rules_version()

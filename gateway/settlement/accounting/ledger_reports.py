@@ -23,7 +23,7 @@ from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.sales_journal import SalesJournalReader
 from gateway.settlement.accounting.stock import LedgerStock, ProductStock, read_movements
-from gateway.settlement.accounting.takings import TakingsReport, compute_takings
+from gateway.settlement.accounting.takings import TakingsReport, compute_takings, place_adjustments
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
@@ -42,6 +42,7 @@ from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.cases import assess_cases, read_tap
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
+from mesh.views.wristbands.losses import TOP_UP_REASONS
 from mesh.views.wristbands.reissues import paid_before_reissue_minor
 
 _UNLIMITED: Final = 2**63 - 1
@@ -211,7 +212,12 @@ class LedgerReports:
 
     def takings(self, hour_of: Callable[[int], int] = lambda time_ms: 0, scope: Scope = WHOLE_EVENT) -> TakingsReport:
         """Read every sale, and group the postings. `hour_of` rounds Unix milliseconds down to the hour."""
-        return compute_takings(self.shifts(scope), hour_of, product_names(self._logs.catalogue.known()))
+        report = compute_takings(self.shifts(scope), hour_of, product_names(self._logs.catalogue.known()))
+        if adjustments := self._accounts.takings_adjustments():
+            holdings = self.holdings()
+            holdings.fold_closes()  # This also finds the certificates of devices that never synced.
+            report.add_adjustments(place_adjustments(adjustments, holdings.views), scope.night)
+        return report
 
     def cash_by_till(self) -> list[results.TillCash]:
         return [totals for totals, _ in register_drawers(self.takings())]
@@ -288,10 +294,8 @@ class LedgerReports:
         return closing.list_reimbursements(self._rows, self._accounts, self._logs, limit)
 
     def credited_top_ups(self) -> int:
-        """Return the sum of the managers' credits for missing top-ups, in minor units."""
-        wristbands = self._rows.prefetch_taps(dict(self._accounts.claims()))
-        accounts = (self._accounts.account(wristband) for wristband in wristbands)
-        return sum(credit.amount_minor for account in accounts for credit in account.borne if credit.is_top_up)
+        """Return the managers' credits for missing top-ups, less the untrusted top-ups that they rejected."""
+        return sum(loss.amount_minor for loss in self.losses() if loss.reason in TOP_UP_REASONS)
 
     def untrusted_top_ups(self) -> int:
         """Return the top-ups that are in suspense because their till was revoked, in minor units."""

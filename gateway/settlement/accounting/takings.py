@@ -13,8 +13,11 @@ from typing import Final, NamedTuple
 
 from gateway.settlement.accounting.results import DeviceSales
 from mesh.core.certificate import DeviceCertificate
+from mesh.entries.manager_adjustment import ManagerAdjustment
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.till import ClosingTotals
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.nights import find_nights
 from mesh.views.night.shifts import RegisterShift
 from mesh.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
@@ -30,6 +33,7 @@ _WITHOUT_LINES: Final = {
     SalesAccount.UNPOSTED: UNPOSTED_LABEL,
 }
 """The product rows for wristband amounts that no receipt line explains."""
+ADJUSTED_LABEL: Final = "Missing sales and corrections"
 
 
 class ShiftTotals(NamedTuple):
@@ -38,6 +42,20 @@ class ShiftTotals(NamedTuple):
     register: DeviceCertificate
     day: BusinessDay
     signed: ClosingTotals | None
+
+
+class PlacedAdjustment(NamedTuple):
+    body: ManagerAdjustment
+    device: DeviceCertificate | None
+    night: int
+
+
+def place_adjustments(adjustments: Iterable[ManagerAdjustment], views: DeviceViews) -> list[PlacedAdjustment]:
+    """Look up the device and night of those with sales or top-ups. A night that has not begun means the latest."""
+    devices: dict[int | None, DeviceCertificate] = {device.serial: device for device in views.devices.all()}
+    latest = find_nights(views)[-1].number
+    relevant = (one for one in adjustments if one.sales_minor or one.top_ups_minor)
+    return [PlacedAdjustment(one, devices.get(one.serial), min(one.night, latest)) for one in relevant]
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +85,25 @@ class TakingsReport:
     products: ProductTotals = field(default_factory=ProductTotals)
     shifts: list[ShiftTotals] = field(default_factory=list)
     """By register name, then oldest first."""
+    adjusted: defaultdict[int | None, Takings] = field(default_factory=lambda: defaultdict(Takings))
+    """The managers' adjustments by serial, or under None if they name no known device. They are in no hour or shift."""
+
+    def add_adjustments(self, adjustments: Iterable[PlacedAdjustment], night: int | None) -> None:
+        """Add the sales and top-ups of a night's adjustments, or of all. They have no products and no VAT rate."""
+        for one, device, _ in (placed for placed in adjustments if night in {None, placed.night}):
+            if device is not None:
+                self.devices[device.serial] = device
+            takings = self.adjusted[None if device is None else device.serial]
+            takings.sold_minor += max(0, one.sales_minor)
+            takings.refunded_minor += max(0, -one.sales_minor)
+            takings.topped_up_minor += max(0, one.top_ups_minor)
+            takings.paid_out_minor += max(0, -one.top_ups_minor)
+            if one.sales_minor:
+                self.products.by_name[ADJUSTED_LABEL].add(0, one.sales_minor, None)
+                self.products.by_rate[None].add(0, one.sales_minor, None)
+
+    def total(self) -> Takings:
+        return sum_takings([*self.hours.values(), *self.adjusted.values()])
 
     def by_device(self) -> Iterator[tuple[DeviceCertificate, Takings]]:
         """Yield each device's total takings, sorted by name."""
@@ -74,7 +111,7 @@ class TakingsReport:
         for (serial, _), takings in self.hours.items():
             hours[serial].append(takings)
         for serial, device in sorted(self.devices.items(), key=lambda item: (item[1].name, item[0])):
-            yield device, sum_takings(hours[serial])
+            yield device, sum_takings([*hours[serial], self.adjusted.get(serial, Takings())])
 
     def sold_by_device(self) -> list[DeviceSales]:
         """Return the amounts of each device that sold or refunded something, sorted by name."""

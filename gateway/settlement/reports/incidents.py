@@ -57,7 +57,7 @@ def _case_cells(conflict: PostedConflict, money: MoneyFormat) -> tuple[str, ...]
 def loss_lines(losses: Sequence[PostedLoss], money: MoneyFormat) -> Iterator[str]:
     rows = [
         (
-            wristband_number(loss.card),
+            wristband_number(loss.card) if loss.card else "",
             " and ".join(loss.devices),
             LOSS_LABELS[loss.account],
             money(loss.amount_minor),

@@ -11,6 +11,7 @@ from gateway.settlement.accounting.ledger import OPTIONAL_ACCOUNTS, Account
 from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.results import LedgerTotals, PostedConflict
 from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.reports.takings_report import manager_adjustment_fields
 from mesh.core.certificate import DeviceCertificate
 from mesh.entries.rules import RULES_LATEST
 from mesh.limits import ENTRY_SEQ_MAX
@@ -116,6 +117,7 @@ def _takings_section(ledger: VenueLedger) -> dict[str, object]:
             }
             for sales in takings.sold_by_device()
         ],
+        "manager_adjustments": manager_adjustment_fields(takings),
         "left": [
             {"card": wristband.hex(), "wristband": wristband_number(wristband), "left_minor": left}
             for wristband, left in ledger.reports.left_on_wristbands(LISTED_MAX)
@@ -144,7 +146,7 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
                 "text": REASON_TEXTS[loss.reason],
                 "amount_minor": loss.amount_minor,
                 "card": loss.card.hex(),
-                "wristband": wristband_number(loss.card),
+                "wristband": wristband_number(loss.card) if loss.card else "",
                 "devices": list(loss.devices),
             }
             for loss in ledger.reports.losses()[:LISTED_MAX]

@@ -17,7 +17,7 @@ from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.drawer_report import drawer_lines
 from gateway.settlement.reports.report import LISTED_MAX, total_risk
-from gateway.settlement.reports.takings_report import REFUNDS_NOTE, adjustment_lines, deposit_lines
+from gateway.settlement.reports.takings_report import NO_DEVICE, REFUNDS_NOTE, adjustment_lines, deposit_lines
 from mesh.core.certificate import DeviceCertificate
 from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.limits import ENTRY_SEQ_MAX
@@ -74,7 +74,7 @@ def _title_lines(config: VenueConfig | None, totals: LedgerTotals) -> Iterator[s
 def _summary_lines(totals: LedgerTotals, takings: TakingsReport, risk: Risk, money: MoneyFormat) -> list[str]:
     amounts = {
         "Owed to guests": -totals.accounts[Account.CARD_LIABILITY],
-        "Owed to bars": sum(sales.owed_minor for sales in takings.sold_by_device()),
+        "Owed to bars": takings.total().owed_minor,
         "Lost, including reimbursements": risk.lost_minor,
         "At risk in open cases": risk.at_risk_minor,
     }
@@ -91,7 +91,13 @@ def _reconciliation_lines(totals: LedgerTotals, credited_minor: int, money: Mone
         "+ In suspense": accounts[Account.SUSPENSE],
         "+ Unmatched transfers to replacement wristbands": accounts[Account.MOVED],
     }
-    payouts = {"- Bank payouts": -accounts[Account.BANK_PAYOUTS], "- Donations": -accounts[Account.DONATIONS]}
+    payouts = {
+        "- Bank payouts": -accounts[Account.BANK_PAYOUTS],
+        "- Donations": -accounts[Account.DONATIONS],
+        "- Paid by hand": -accounts[Account.PAID_BY_HAND],
+        "- Expired balances": -accounts[Account.EXPIRED],
+        "- Corrections for traders": -accounts[Account.TRADER_CORRECTIONS],
+    }
     amounts = {
         "  Top-ups less payouts": accounts[Account.TOP_UP_CASH],
         **{label: amount_minor for label, amount_minor in additions.items() if amount_minor},
@@ -104,19 +110,16 @@ def _reconciliation_lines(totals: LedgerTotals, credited_minor: int, money: Mone
 
 
 def _owed_lines(takings: TakingsReport, money: MoneyFormat) -> Iterator[str]:
+    def figures(*amounts: int) -> dict[str, int]:
+        return dict(zip(("Wristband sales", "Refunds", "Voucher sales", "Owed"), amounts, strict=True))
+
     labels = register_labels(takings.devices.values())
     rows = [
-        (
-            labels[sales.serial],
-            {
-                "Wristband sales": sales.sold_minor,
-                "Refunds": sales.back_minor,
-                "Voucher sales": sales.vouchers_minor,
-                "Owed": sales.owed_minor,
-            },
-        )
+        (labels[sales.serial], figures(sales.sold_minor, sales.back_minor, sales.vouchers_minor, sales.owed_minor))
         for sales in takings.sold_by_device()
     ]
+    if (rest := takings.adjusted.get(None)) is not None and rest.owed_minor:
+        rows.append((NO_DEVICE, figures(rest.sold_minor, rest.refunded_minor, 0, rest.owed_minor)))
     if rows:
         yield from format_amounts("Bar", rows, money, optional=["Voucher sales"])
         yield REFUNDS_NOTE

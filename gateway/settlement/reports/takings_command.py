@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from gateway.settlement.accounting.takings import TakingsReport, compute_takings
+from gateway.settlement.accounting.takings import TakingsReport, compute_takings, place_adjustments
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports import takings_report
@@ -57,7 +57,11 @@ class _Source:
 
         def takings(scope: Scope) -> TakingsReport:
             name_of = product_names(views.catalogue.known())
-            return compute_takings(stored_shifts(holdings, scope), takings_report.start_of_hour, name_of)
+            report = compute_takings(stored_shifts(holdings, scope), takings_report.start_of_hour, name_of)
+            report.add_adjustments(
+                place_adjustments((one.body for one in views.cards.adjustments()), views), scope.night
+            )
+            return report
 
         balances = partial(takings_report.stored_balances, views)
         return cls(holdings, views.venue.document(), cashier_names(views.staff.known()), takings, balances)

@@ -198,7 +198,7 @@ class TakingsIndex:
             self._registers[serial] = register, totals
 
     def report(self, night: int | None, name_of: ProductNameLookup) -> TakingsReport:
-        """Return the takings of a night, or of the event for None, without shifts. Do not modify the result."""
+        """Return the takings of a night, or of the event for None, without shifts. Do not modify its hours."""
         report, lines = TakingsReport(), defaultdict[tuple[int, bytes, int, int | None], SalesTotal](SalesTotal)
         for serial, (register, totals) in self._registers.items():
             for (number, start_ms), takings in totals.hours.items():

@@ -27,16 +27,19 @@ from mesh.views.wristbands.number import wristband_number
 _COLUMNS: Final = ("device", "hour", "sales", "sold", "given back", "to be paid", "put on wristbands", "paid out")
 _EXTRA_COLUMNS: Final = ("deposits charged", "deposits returned", "tips", "rounding", "top-ups by card")
 REFUNDS_NOTE: Final = "Note: Refunds are those to wristbands, including voided sales and credits without receipt."
+NO_DEVICE: Final = "No bar or till"
 _SALES_COUNT: Final = "No. of sales"
 
 
 def takings_lines(report: TakingsReport, money: MoneyFormat, format_hour: Callable[[int], str]) -> Iterable[str]:
     """Return the takings of each device, and those of the whole venue in each hour."""
-    if not report.hours:
+    if not (report.hours or report.adjusted):
         return ["No sales or top-ups."]
     table = partial(format_amounts, money=money, optional=["Voucher sales"], counts=[_SALES_COUNT])
-    devices = [(label, _figures(takings)) for label, takings in _by_label(report)]
+    devices = [(label, _figures(takings)) for label, takings in takings_by_label(report)]
     hours = [(format_hour(start_ms), _figures(takings)) for start_ms, takings in report.by_hour()]
+    if report.adjusted:
+        hours.append(("Adjustments", _figures(sum_takings(report.adjusted.values()))))
     notes = ("Note: The number of sales covers all payment methods.", REFUNDS_NOTE)
     return join_sections(
         format_section("By bar and till", [*table("Bar or till", devices), *notes]),
@@ -58,7 +61,7 @@ def _figures(takings: Takings) -> dict[str, int]:
 
 def payment_lines(report: TakingsReport, money: MoneyFormat) -> list[str]:
     """Return the sales of each device that took payments other than wristbands."""
-    devices = [(label, takings.by_method) for label, takings in _by_label(report) if takings.by_method]
+    devices = [(label, takings.by_method) for label, takings in takings_by_label(report) if takings.by_method]
     methods = takings_columns({method for _, paid in devices for method in paid})
     rows = [(label, {PAYMENT_LABELS[method]: paid[method] for method in methods}) for label, paid in devices]
     return format_section("Sales by other payment methods, less refunds", format_amounts("Bar or till", rows, money))
@@ -69,7 +72,7 @@ def deposit_lines(report: TakingsReport, money: MoneyFormat) -> list[str]:
     headings = ("Deposits charged", "Deposits returned", "Tips")
     rows = [
         (label, dict(zip(headings, amounts, strict=True)))
-        for label, takings in _by_label(report)
+        for label, takings in takings_by_label(report)
         if any(amounts := (takings.deposits_charged_minor, takings.deposits_returned_minor, takings.tips_minor))
     ]
     return format_section("Deposits and tips, all payment methods", format_amounts("Bar or till", rows, money))
@@ -98,7 +101,7 @@ def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int,
 
 
 def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int, str]) -> Iterable[str]:
-    """Return the voids of top-ups and the credits without a receipt, by till and cashier."""
+    """Return the voids of top-ups and the credits without a receipt, by till and cashier, and managers' adjustments."""
     labels, void_rows, credit_rows = register_labels(report.devices.values()), [], []
     for device, (cashier, reason), total in report.adjustments():
         who = ", ".join(filter(None, (labels[device.serial], cashier_label(names, cashier))))
@@ -109,7 +112,14 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
             credit_rows.append((f"{who}: {CREDIT_LABELS[reason]}", figures))
     table = partial(format_amounts, money=money, counts=["Number"])
     due_rows = [(labels[serial], {"Amount": minor}) for serial, minor in report.card_refunds_due().items()]
+    adjusted = [
+        (name, {"Sales less refunds": one.owed_minor, "Top-ups": one.topped_up_minor, "Payouts": one.paid_out_minor})
+        for name, _, one in _adjusted(report)
+    ]
     return join_sections(
+        format_section(
+            "Missing taps and corrections, included in the totals but in no drawer", table("Bar or till", adjusted)
+        ),
         format_section("Card refunds still due for voided top-ups", format_amounts("Till", due_rows, money)),
         format_section("Voided top-ups, already deducted from the top-ups", table("Till and cashier", void_rows)),
         format_section("Credits without receipt", table("Till, cashier and reason", credit_rows)),
@@ -130,9 +140,34 @@ def product_lines(products: ProductTotals, currency: Currency) -> Iterable[str]:
     )
 
 
-def _by_label(report: TakingsReport) -> list[tuple[str, Takings]]:
+def takings_by_label(report: TakingsReport) -> list[tuple[str, Takings]]:
     labels = register_labels(report.devices.values())
-    return [(labels[device.serial], takings) for device, takings in report.by_device()]
+    rows = [(labels[device.serial], takings) for device, takings in report.by_device()]
+    return [*rows, (NO_DEVICE, report.adjusted[None])] if None in report.adjusted else rows
+
+
+def _adjusted(report: TakingsReport) -> list[tuple[str, int | None, Takings]]:
+    """Return the name, the serial and the managers' adjustments of each device that has any."""
+    return sorted(
+        (
+            (NO_DEVICE if serial is None else report.devices[serial].name, serial, takings)
+            for serial, takings in report.adjusted.items()
+        ),
+        key=lambda row: (row[0], row[1] or 0),
+    )
+
+
+def manager_adjustment_fields(report: TakingsReport) -> list[dict[str, object]]:
+    """Return the part of each device's sales, and top-ups less payouts, that comes from managers' adjustments."""
+    return [
+        {
+            "device": None if serial is None else name,
+            "serial": None if serial is None else str(serial),
+            "sales_minor": takings.owed_minor,
+            "top_ups_minor": takings.topped_up_minor - takings.paid_out_minor,
+        }
+        for name, serial, takings in _adjusted(report)
+    ]
 
 
 def product_rows(products: ProductTotals, currency: Currency) -> Iterator[Sequence[str | int]]:
@@ -145,13 +180,15 @@ def product_rows(products: ProductTotals, currency: Currency) -> Iterator[Sequen
 def takings_rows(
     report: TakingsReport, currency: Currency, format_hour: Callable[[int], str]
 ) -> Iterator[Sequence[str | int]]:
-    """Yield a CSV header and a row per device and hour."""
-    methods = takings_columns(sum_takings(report.hours.values()).by_method)
+    """Yield a CSV header and a row per device and hour. The rows of managers' adjustments have no hour."""
+    methods = takings_columns(report.total().by_method)
     yield (*_COLUMNS, *(method.name.lower() for method in methods), *_EXTRA_COLUMNS)
-    for (serial, start_ms), takings in sorted(report.hours.items(), key=lambda item: (item[0][1], item[0][0])):
+    hours = sorted(report.hours.items(), key=lambda item: (item[0][1], item[0][0]))
+    rows = [(report.devices[serial].name, format_hour(start_ms), takings) for (serial, start_ms), takings in hours]
+    for name, hour, takings in rows + [(name, "", takings) for name, _, takings in _adjusted(report)]:
         others = (takings.by_method[method] for method in methods)
         amounts = _format_all((*_amounts(takings), *others, *_extras(takings)), currency)
-        yield [NameCell(report.devices[serial].name), format_hour(start_ms), takings.sales, *amounts]
+        yield [NameCell(name), hour, takings.sales, *amounts]
 
 
 def wristband_rows(balances: Mapping[bytes, int], currency: Currency) -> Iterator[Sequence[str]]:
@@ -170,7 +207,7 @@ def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str,
 
     products = report.products
     return {
-        "total": _takings_fields(sum_takings(report.hours.values())),
+        "total": _takings_fields(report.total()),
         "devices": [describe(device.serial) | _takings_fields(takings) for device, takings in report.by_device()],
         "hours": [{"start_ms": start_ms} | _takings_fields(takings) for start_ms, takings in report.by_hour()],
         "cashiers": [
@@ -181,6 +218,7 @@ def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str,
             describe(device.serial) | _adjustment_fields(group, total, names)
             for device, group, total in report.adjustments()
         ],
+        "manager_adjustments": manager_adjustment_fields(report),
         "card_refunds_due": [
             describe(serial) | {"amount_minor": minor} for serial, minor in report.card_refunds_due().items()
         ],
@@ -245,4 +283,5 @@ def start_of_hour(time_ms: int) -> int:
 
 def stored_balances(views: DeviceViews) -> dict[bytes, int]:
     """Return the balances other than zero, by wristband id."""
-    return {card: left for card in views.cards.cards() if (left := views.cards.account(card).balance_minor)}
+    cards = {*views.cards.cards(), *(signed.body.card for signed in views.cards.adjustments())}
+    return {card: left for card in cards if (left := views.cards.account(card).balance_minor)}

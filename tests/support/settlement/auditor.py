@@ -9,6 +9,7 @@ import sys
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -104,8 +105,16 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
     sold = Counter[str]()
     for (account, device, _), amount in books.by_device.items():
         sold[str(device.serial)] -= amount if account == "venue_sales" else 0
-    assert sold == Counter({one["serial"]: one["owed_minor"] for one in report["sold"]})
     assert sold == Counter({str(device.serial): sales.report()["owed"] for device, sales in books.registers.items()})
+    owed = Counter({one["serial"]: one["owed_minor"] for one in report["sold"]})
+    unnamed_minor = 0  # The ledger cannot name a device whose certificate it lacks.
+    for one in chain.from_iterable(books.adjustments.values()):
+        if str(one.serial) in owed:
+            sold[str(one.serial)] += one.sales
+        else:
+            unnamed_minor += one.sales
+    assert sold == owed
+    assert unnamed_minor == sum(one["sales_minor"] for one in report["manager_adjustments"] if one["serial"] is None)
     listed = {(bytes.fromhex(one["card"]), bytes.fromhex(one["consumed"])): one["taps"] for one in report["conflicts"]}
     assert {fork: {(tap.entry.log.hex(), tap.entry.seq) for tap in taps} for fork, taps in books.forks.items()} == {
         fork: {(tap["log"], tap["seq"]) for tap in taps}

@@ -1,0 +1,93 @@
+"""Managers' adjustments, as docs/spec/adjustments.md defines them. Part of the independent audit (`run.py`)."""
+
+from __future__ import annotations
+
+import unicodedata
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, NamedTuple
+
+from history_audit import name, seq
+from signed_logs import Entry, Log, Tap, parse, require
+
+MANAGER_ADJUSTMENT = 54
+MISSING_TAPS, UNTRUSTED_TAP, PAID_BY_HAND, EXPIRY, CORRECTION, OWN_PURCHASES = range(6)
+SIGNED, COUNTER = range(1 - 2**31, 2**31), range(2**32)
+BODIES = [
+    (range(6), 16, range(1, 2**32), {0, 8}, (SIGNED,) * 4, {bytes, type(None)}, str, range(1, 1001), gap, str)
+    for gap in ((), (COUNTER, COUNTER, [16]))
+]
+
+
+class Adjustment(NamedTuple):
+    reason: int
+    subject: bytes
+    number: int
+    wristband: bytes
+    balance: int
+    sales: int
+    top_ups: int
+    due: int
+    """The change to what `trader` is due."""
+    serial: int | None
+    trader: str
+    night: int
+    gap: list[Any]
+
+    def covers(self, record: bytes, counter: int) -> bool:
+        if not self.gap:
+            return False
+        first, last, others = self.gap
+        return record == self.subject or (counter in range(first, last) and record not in others)
+
+
+def parse_adjustment(entry: Entry, log: Log) -> Adjustment:
+    require("manager" in log.device.roles)
+    reason, subject, number, wristband, amounts, serial, trader, night, gap, note = parse(entry.body, *BODIES)
+    balance, sales, top_ups, due = amounts
+    require(serial is None or (0 < int.from_bytes(serial) < 2**159 and serial[0] != 0))
+    require(trader == unicodedata.normalize("NFC", trader.strip()) and len(trader.encode()) <= 64)
+    require((trader + note).isprintable() and len(note) <= 200)
+    require(bool(gap) == (reason == MISSING_TAPS) and gap[:2] == sorted(gap[:2]))
+    require(bool(wristband) or (reason == CORRECTION and balance == 0))
+    require(sales == top_ups == 0 or reason in (MISSING_TAPS, CORRECTION))
+    require(due == 0 or (reason == CORRECTION and bool(trader)))
+    serial = None if serial is None else int.from_bytes(serial)
+    return Adjustment(reason, subject, number, wristband, balance, sales, top_ups, due, serial, trader, night, gap)
+
+
+def in_effect(
+    signed: list[Adjustment], taps: list[Tap], suspense: Collection[tuple[bytes, bytes]], aborted: Collection[bytes]
+) -> list[Adjustment]:
+    """Select among one wristband's trusted adjustments, which must be sorted by entry id.
+
+    `taps` are all its stored taps, `suspense` has (wristband, written record) pairs, and `aborted` has records.
+    """
+    latest = {one[:2]: one for one in sorted(signed[::-1], key=lambda one: one.number)}
+    standing = []
+    for one in latest.values():
+        written = (tap.written for tap in taps if tap.written.wristband == one.wristband)
+        has_arrived = any(one.covers(name(record), seq(record)) for record in written)
+        is_aborted = one.gap and one.gap[0] == one.gap[1] and one.subject in aborted
+        has_left_suspense = one.reason == UNTRUSTED_TAP and (one.wristband, one.subject) not in suspense
+        if not (has_arrived or is_aborted or has_left_suspense):
+            standing.append(one)
+    return [
+        one
+        for one in standing
+        if not (one.gap and any(other is not one and other.covers(one.subject, one.gap[1]) for other in standing))
+    ]
+
+
+def post(accounts: Counter[str], one: Adjustment, suspense: Mapping[tuple[bytes, bytes], int]) -> None:
+    """Post every side but the wristband's. `suspense` has the change of balance of each tap in suspense."""
+    released = suspense[one.wristband, one.subject] if one.reason == UNTRUSTED_TAP else 0
+    venue = {PAID_BY_HAND: "paid_by_hand", EXPIRY: "expired"}.get(one.reason, "borne_by_venue")
+    accounts.update(suspense=released, top_up_cash=one.top_ups, venue_sales=-one.sales, trader_corrections=-one.due)
+    accounts[venue] += one.balance + one.sales + one.due - one.top_ups - released
+
+
+def posted_top_ups(adjustments: Iterable[Adjustment]) -> int:
+    """Return the amount by which these adjustments reduce their wristband's top-up credits."""
+    amounts = ({MISSING_TAPS: one.top_ups, UNTRUSTED_TAP: one.balance}.get(one.reason, 0) for one in adjustments)
+    return sum(amount for amount in amounts if amount > 0)

@@ -1,0 +1,84 @@
+"""Seeded histories in which managers sign adjustments, well-founded or not, and the missing entries may turn up."""
+
+from mesh.core.kinds import Kind, Lane
+from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
+from mesh.entries.rules import RULES_ADJUSTMENTS
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from tests.support.factory import LogWriter
+from tests.support.histories.disputes import BROKEN
+from tests.support.histories.payouts import PaidOutHistory
+
+
+def adjust(log, reason, subject=None, **fields):
+    body = ManagerAdjustment(reason=reason, subject=subject or log.head_id[:16], **fields)
+    log.append(Kind.MANAGER_ADJUSTMENT, body.encode())
+
+
+def settle(log, tap, **fields):
+    """Take an untrusted tap out of suspense."""
+    record = tap.written[:RECORD_BYTES]
+    adjust(log, Reason.UNTRUSTED_TAP, record_hash(record)[:16], card=decode_record(record).card, **fields)
+
+
+def fill(log, taps, **fields):
+    """Fill the gap that these consecutive taps leave."""
+    data = taps[-1].written[:RECORD_BYTES]
+    last = decode_record(data)
+    gap = GapExtent(last.seq - len(taps) + 1, last.seq)
+    adjust(log, Reason.MISSING_TAPS, record_hash(data)[:16], card=last.card, gap=gap, **fields)
+
+
+class AdjustedHistory(PaidOutHistory):
+    def __init__(self, seed):
+        super().__init__(seed)
+        self.clerk = LogWriter(self.office.device, Lane.CONTROL, number=1)
+        self.logs.append(self.clerk)  # Its entries can arrive before the change of the rules.
+        self.rules, self.dead_logs = RULES_ADJUSTMENTS, 0
+        weights = {self.fill_gap: 6, self.settle_tap: 4, self.close_balance: 3, self.correct: 3, self.sell: 2}
+        weights |= {self.credit_top_up: 1, self.revoke: 0.7, self.revoke_deputy: 0.3}
+        for step in self.rng.choices(list(weights), list(weights.values()), k=16):
+            step(self.rng.choice(self.chips))
+        self.edit(rules=self.rules)
+
+    def signers(self):
+        return self.rng.sample([self.office, self.deputy, self.clerk], self.rng.randint(1, 2))
+
+    def dead_log(self, chance_found):
+        self.dead_logs += 1
+        log = LogWriter(BROKEN, number=self.dead_logs)
+        self.logs += [log] if self.rng.random() < chance_found else []
+        return log
+
+    def write(self, chip, log):
+        """Return a sale or a top-up, and its change to the balance."""
+        before = chip.balance
+        tap = self.sell(chip, log) if self.rng.random() < 0.6 else chip.top_up(log, 500)
+        return tap, chip.balance - before
+
+    def fill_gap(self, chip):
+        writes = [self.write(chip, self.dead_log(0.15)) for _ in range(self.rng.choice([1, 1, 2, 3]))]
+        self.sell(chip)
+        self.dead_log(0.3).abort(writes[-1][0].tap_id, writes[-1][0].written)
+        for log in self.signers():
+            taps, changes = zip(*writes[: self.rng.choice([1, 3, 3])], strict=True)
+            amounts = {"wristband_minor": sum(changes), "sales_minor": -sum(min(0, one) for one in changes)}
+            amounts["top_ups_minor"] = sum(max(0, one) for one in changes)
+            kept = {name: amount for name, amount in amounts.items() if self.rng.random() < 0.85}
+            fill(log, taps, number=self.rng.randint(1, 2), serial=BROKEN.certificate.serial, **kept)
+
+    def settle_tap(self, chip):
+        tap, change = self.write(chip, self.untrusted)
+        for log in self.signers():
+            settle(log, tap, wristband_minor=self.rng.choice([0, change]))
+
+    def close_balance(self, chip):
+        reason, subject = self.rng.choice([Reason.PAID_BY_HAND, Reason.EXPIRY]), self.rng.randbytes(16)
+        for log in self.signers():
+            adjust(log, reason, subject, card=chip.card, wristband_minor=-chip.balance)
+
+    def correct(self, chip):
+        card = self.rng.choice([chip.card, b"", b"not seen"])
+        names = ["sales_minor", "top_ups_minor", "trader_minor", *(["wristband_minor"] if card else [])]
+        amounts = {name: self.rng.randint(-300, 300) for name in self.rng.sample(names, 2)}
+        serial = self.rng.choice([None, 12345, self.bar_a.device.certificate.serial])
+        adjust(self.signers()[0], Reason.CORRECTION, card=card, serial=serial, trader="Tess", **amounts)
