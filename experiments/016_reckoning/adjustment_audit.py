@@ -63,7 +63,9 @@ def in_effect(
 
     `taps` are all its stored taps, `suspense` has (wristband, written record) pairs, and `aborted` has records.
     """
-    latest = {one[:2]: one for one in sorted(signed[::-1], key=lambda one: one.number)}
+    latest: dict[tuple[int, bytes], Adjustment] = {}
+    for one in sorted(signed, key=lambda one: -one.number):
+        latest.setdefault((one.reason, one.subject), one)
     standing = []
     for one in latest.values():
         written = (tap.written for tap in taps if tap.written.wristband == one.wristband)

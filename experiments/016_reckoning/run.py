@@ -435,6 +435,7 @@ def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts, fills: list[adjus
     """Return True if a tap read a record of this wristband that no known tap, reissue, abort or fill explains."""
     written = {tap.written.hash for tap in taps if tap.written.wristband == wristband}
     replaced = {tap.replaces for tap in taps if tap.replaces and tap.replaces.wristband == wristband}
+    filled = {one.subject for one in fills if one.gap}
     after_reissue = {
         old.data[:17] + bytes(8) + old.data[25:34] + old.hash[: 8 if old.data[0] == 1 else 4].ljust(8, b"\0")
         for old in replaced
@@ -443,7 +444,7 @@ def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts, fills: list[adjus
         is_aborted = any(map(record.is_written_by, aborts.by_record[record.hash]))
         is_known = record.hash in written or record.data in after_reissue
         is_known |= any(one.covers(record.hash[:16], history_audit.seq(record)) for one in fills)
-        if not is_known and not (is_aborted and any(map(record.follows, {bytes(8), *written}))):
+        if not is_known and not (is_aborted and any(map(record.follows, {bytes(8), *written, *filled}))):
             return True
     return False
 

@@ -135,8 +135,9 @@ class WristbandAccounts:
         accounts = dict.fromkeys(ledger.Account, 0) | self._rows.balances()
         overdrafts = dict(self._rows.debtors())
         for wristband in self._rows.prefetch_taps(overdrafts):
+            adjustments = self.account(wristband).adjustments if wristband in self._ingest.claims else ()
             target = ledger.overdraft_account(
-                self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap
+                self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
             )
             accounts[target] += overdrafts[wristband]
             accounts[ledger.Account.CARD_LIABILITY] -= overdrafts[wristband]

@@ -44,7 +44,13 @@ from mesh.entries.tap_validation import LogAuthor, abort_applies
 from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import NO_PARENT, RECORD_BYTES, decode_record
 from mesh.replication.trust import TrustView
-from mesh.views.wristbands.account import ConflictBranches, ReimbursementClaim, WristbandAccount, find_conflicts
+from mesh.views.wristbands.account import (
+    ConflictBranches,
+    ReimbursementClaim,
+    SignedAdjustment,
+    WristbandAccount,
+    find_conflicts,
+)
 from mesh.views.wristbands.accounting import Aborts, apply_rules
 from mesh.views.wristbands.history import TapRecords
 from mesh.views.wristbands.losses import settled_taps, suspense_transactions
@@ -230,7 +236,9 @@ def compute_postings(
     for signed in account.adjustments:
         for target, amount_minor in adjustment_lines(signed.body, in_suspense).items():
             lines[signed.entry_id, target] = amount_minor
-    return WristbandPostings(lines, account, _history_has_gaps(transactions, logs, aborts, load_tap))
+    return WristbandPostings(
+        lines, account, _history_has_gaps(transactions, logs, aborts, load_tap, account.adjustments)
+    )
 
 
 def adjustment_lines(adjustment: ManagerAdjustment, in_suspense: Iterable[Transaction]) -> dict[Account, int]:
@@ -251,9 +259,10 @@ def overdraft_account(
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
     load_tap: Callable[[Transaction], TapBody],
+    adjustments: Iterable[SignedAdjustment] = (),
 ) -> Account:
     """Return the account to debit for a wristband's overdraft."""
-    return Account.SUSPENSE if _history_has_gaps(transactions, logs, aborts, load_tap) else Account.LOSS
+    return Account.SUSPENSE if _history_has_gaps(transactions, logs, aborts, load_tap, adjustments) else Account.LOSS
 
 
 def _history_has_gaps(
@@ -261,9 +270,13 @@ def _history_has_gaps(
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
     load_tap: Callable[[Transaction], TapBody],
+    adjustments: Iterable[SignedAdjustment],
 ) -> bool:
     return has_gaps(
-        transactions, lambda record: _aborted_by(record, logs, aborts), lambda tx: record_consumed(load_tap(tx), tx)
+        transactions,
+        lambda record: _aborted_by(record, logs, aborts),
+        lambda tx: record_consumed(load_tap(tx), tx),
+        adjustments,
     )
 
 

@@ -43,9 +43,9 @@ class AdjustedHistory(PaidOutHistory):
     def signers(self):
         return self.rng.sample([self.office, self.deputy, self.clerk], self.rng.randint(1, 2))
 
-    def dead_log(self, chance_found):
+    def dead_log(self, chance_found, known=()):
         self.dead_logs += 1
-        log = LogWriter(BROKEN, number=self.dead_logs)
+        log = LogWriter(BROKEN, number=self.dead_logs, known=known)
         self.logs += [log] if self.rng.random() < chance_found else []
         return log
 
@@ -56,9 +56,10 @@ class AdjustedHistory(PaidOutHistory):
         return tap, chip.balance - before
 
     def fill_gap(self, chip):
-        writes = [self.write(chip, self.dead_log(0.15)) for _ in range(self.rng.choice([1, 1, 2, 3]))]
+        logs = [self.dead_log(0.15) for _ in range(self.rng.choice([1, 1, 2, 3]))]
+        writes = [self.write(chip, log) for log in logs]
         self.sell(chip)
-        self.dead_log(0.3).abort(writes[-1][0].tap_id, writes[-1][0].written)
+        self.dead_log(0.3, known=logs).abort(writes[-1][0].tap_id, writes[-1][0].written)
         for log in self.signers():
             taps, changes = zip(*writes[: self.rng.choice([1, 3, 3])], strict=True)
             amounts = {"wristband_minor": sum(changes), "sales_minor": -sum(min(0, one) for one in changes)}
