@@ -1,4 +1,4 @@
-"""Issue and withdraw join codes, and retire devices.
+"""Issue and withdraw join codes, retire devices, and mark revoked ones as found.
 
 Each action first updates the registry from the manager's logs, so that it sees what other offices have done, and passes
 what it found to `on_recovery`.
@@ -15,12 +15,13 @@ from typing import TypeAlias
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
 from mesh.core.join import DeviceAssignment, find_name_holder, roles_problem
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError
 from mesh.office.join_codes import InvitationResult, open_office
 from mesh.office.join_server import unused_codes
 from mesh.office.manager import open_manager
 from mesh.office.registry_recovery import RegistryRecovery, recover_from_manager
-from mesh.office.revoke import CannotRemoveOwnManager, resolve_device
+from mesh.office.revoke import CannotRemoveOwnManager, resolve_device, resolve_devices
 from mesh.office.sign_off import record_retirements
 from mesh.office.state import load_office
 from mesh.office.venue import build_bootstrap
@@ -71,6 +72,29 @@ async def add_device(venue: Path, device: DeviceAssignment) -> list[InvitationRe
 async def withdraw_code(venue: Path, name: str, on_recovery: OnRecovery = lambda recovery: None) -> None:
     on_recovery(await recover_from_manager(venue))
     open_office(venue).withdraw(plain_name(name), time.time())
+
+
+async def mark_found(
+    venue: Path,
+    name: str,
+    on_recovery: OnRecovery = lambda recovery: None,
+    *,
+    is_back: bool,
+    review: Callable[[DeviceCertificate], None] = lambda device: None,
+) -> DeviceCertificate:
+    """State that a revoked device is back and that nobody else has its keys, or withdraw that statement."""
+    on_recovery(await recover_from_manager(venue))
+    certificates = resolve_devices(open_authority(venue / AUTHORITY_DIRECTORY), venue, [name])
+    async with open_manager(venue) as manager:
+        if manager.is_revoked:
+            raise LocalError("this office's manager is revoked, so devices would ignore it; nothing was signed")
+        if not (revoked := [one for one in certificates if one.serial in manager.trust.revocations]):
+            raise LocalError(f"{certificates[0].name!r} is not revoked; nothing was signed")
+        review(revoked[0])
+        for certificate in revoked:
+            statement = manager.views.returns.draft(certificate.serial, is_back=is_back)
+            await manager.append(Lane.CONTROL, Kind.DEVICE_RETURN, statement.encode())
+    return revoked[0]
 
 
 async def retire(

@@ -71,6 +71,7 @@ class DeviceRecord:
     device: DeviceCertificate
     history: DeviceHistory
     config: VenueConfig | None
+    is_revoked: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +107,8 @@ class RevocationResult:
     recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
     keys: KeyStatus | None = None
     """The state of the wristband keys, if the device was sent any."""
+    was_revoked: bool = False
+    """True if the device was already revoked, so that at most its cutoff has changed."""
 
 
 async def revoke(
@@ -135,10 +138,12 @@ async def revoke(
         except LocalError as error:
             refused = error  # Raised below, so that the device's nursery does not wrap it in a group.
         else:
+            was_revoked = certificate.serial in device.trust.revocations
             result = await _revoke(authority, device, certificate, request, review_payouts)
             for duplicate in _duplicate_certificates(authority, certificate):
                 await _revoke(authority, device, duplicate, None, partial(review_payouts, is_duplicate=True))
-            return replace(result, recovery=recovery, keys=_keys_afterwards(authority, device, certificate))
+            keys = _keys_afterwards(authority, device, certificate)
+            return replace(result, recovery=recovery, keys=keys, was_revoked=was_revoked)
     raise refused
 
 
@@ -165,7 +170,8 @@ async def read_device_record(venue: Path, name: str) -> DeviceRecord:
 
 
 async def _read_record(device: Device, certificate: DeviceCertificate) -> DeviceRecord:
-    return DeviceRecord(certificate, await read_history(device, certificate.serial), device.venue.document())
+    history = await read_history(device, certificate.serial)
+    return DeviceRecord(certificate, history, device.venue.document(), certificate.serial in device.trust.revocations)
 
 
 async def _preview(

@@ -1,4 +1,4 @@
-"""`tapmesh venue revoke`, `retire` and `rotate-bundle-key`: take devices out of service.
+"""`tapmesh venue revoke`, `found`, `retire` and `rotate-bundle-key`: take devices out of service.
 
 A revocation has a cutoff (`--cut`): the moment in the device's history up to which its entries stay valid.
 """
@@ -17,10 +17,11 @@ import trio
 
 from gateway.office.commands.publish import print_registry_update
 from gateway.office.text.keys import key_warnings
-from gateway.office.text.revoke import preview_lines, timeline_lines
+from gateway.office.text.revoke import found_lines, preview_lines, timeline_lines
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error, is_declined
 from mesh.commands.unpublished import report_unpublished
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.kinds import SELLING, Role
@@ -28,7 +29,7 @@ from mesh.errors import LocalError
 from mesh.formatting.labels import describe_device
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest
-from mesh.office.devices import retire
+from mesh.office.devices import mark_found, retire
 from mesh.office.revoke import (
     RevocationPreview,
     RevocationResult,
@@ -116,7 +117,8 @@ def revoke_command(  # noqa: PLR0913 - one parameter per option
     stolen device, find its last entry before the theft with --around, and pass that to --cut. Otherwise the thief's
     entries and forged balances stay valid. The effect is shown before anything is signed.
 
-    If a revoked device is found, import its entries with 'tapmesh device load', and then move the cutoff.
+    If a revoked device is found, import its entries with 'tapmesh device load', move the cutoff, and run
+    'tapmesh venue found'.
 
     \b
     Examples:
@@ -152,6 +154,34 @@ def revoke_command(  # noqa: PLR0913 - one parameter per option
     report_unpublished(venue)
     if result.keys is not None:
         echo_lines(key_warnings(result.keys, venue))
+
+
+@click.command("found")
+@click.argument("name")
+@venue_option
+@click.option("--withdraw", is_flag=True, help="Mark the device as missing again.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation on a terminal.")
+def found_command(name: str, venue: Path, *, withdraw: bool, yes: bool) -> None:
+    """State that a revoked device is back, and that nobody else has its keys.
+
+    Disconnected bars then accept top-ups that have not reached them, as before the revocation. The device stays
+    revoked, and no balance changes. NAME is its name or fingerprint.
+
+    \b
+    Example:
+      tapmesh venue found "Bar A" --venue ./event
+    """
+    state = "missing again" if withdraw else "found"
+
+    def review(device: DeviceCertificate) -> None:
+        echo_lines(found_lines(is_back=not withdraw))
+        if not yes and is_declined(f"Mark {device.name} as {state}?"):
+            raise LocalError("not confirmed, so nothing was signed")
+
+    with exit_on_error():
+        device = trio.run(partial(mark_found, venue, name, print_registry_update, is_back=not withdraw, review=review))
+    echo(f"Marked as {state}: {describe_device(device)}.")
+    report_unpublished(venue)
 
 
 @click.command("retire")
@@ -218,14 +248,15 @@ def _unix_ms(local_time: datetime) -> int:
 def _review(preview: RevocationPreview, *, is_confirmed: bool) -> None:
     """Print the preview and, on a terminal, ask whether to sign."""
     echo_lines(preview_lines(preview))
-    if preview.is_new and not is_confirmed and is_declined("Sign this revocation?"):
-        raise RevocationDeclined("not confirmed, so this revocation was not signed")
+    subject = "new cutoff" if preview.record.is_revoked else "revocation"
+    if preview.is_new and not is_confirmed and is_declined(f"Sign this {subject}?"):
+        raise RevocationDeclined(f"not confirmed, so this {subject} was not signed")
 
 
 def _print_revocation(result: RevocationResult) -> None:
     device, number = describe_device(result.device), result.statement.number
     if result.is_new:
-        echo(f"Revoked: {device} (revocation {number}).")
+        echo(f"{'Cutoff changed' if result.was_revoked else 'Revoked'}: {device} (revocation {number}).")
     else:
         change = "Nothing was changed" if result.rotated is None else "The pending key rotation is now complete"
         echo(f"{device} was already revoked (revocation {number}). {change}.")

@@ -14,7 +14,7 @@ from gateway.office.commands.enrolment import codes, enrol_from_list, root, welc
 from gateway.office.commands.keys import keys
 from gateway.office.commands.limits import limits_command
 from gateway.office.commands.publish import moved, publish, sync_registry, warn_if_restored
-from gateway.office.commands.revoke import retire_command, revoke_command, rotate_command
+from gateway.office.commands.revoke import found_command, retire_command, revoke_command, rotate_command
 from gateway.office.commands.vouchers import vouchers
 from gateway.office.text.office_warnings import chip_limit_lines
 from gateway.office.text.settings import configuration_lines, optional_setting_lines
@@ -62,6 +62,7 @@ venue.add_command(welcome)
 venue.add_command(codes)
 venue.add_command(root)
 venue.add_command(revoke_command)
+venue.add_command(found_command)
 venue.add_command(retire_command)
 venue.add_command(rotate_command)
 venue.add_command(keys)

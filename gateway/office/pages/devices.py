@@ -15,7 +15,7 @@ import trio
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.replica import Replica
 from gateway.office.text.keys import key_warnings
-from gateway.office.text.revoke import preview_lines
+from gateway.office.text.revoke import found_lines, preview_lines
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus
@@ -26,7 +26,7 @@ from mesh.errors import LocalError
 from mesh.limits import JOIN_CSV_BYTES_MAX
 from mesh.office.cutoff.plan import CutoffPreset, CutoffRequest
 from mesh.office.cutoff.timeline import build_timeline, cutoff_before
-from mesh.office.devices import add_device, issue_codes, retire, withdraw_code
+from mesh.office.devices import add_device, issue_codes, mark_found, retire, withdraw_code
 from mesh.office.join_codes import InvitationResult, read_code_records
 from mesh.office.join_server import unused_codes
 from mesh.office.key_rollout import KeyStatus
@@ -90,6 +90,8 @@ def _device_rows(authority: Authority, replica: Replica) -> list[DeviceRow]:
         state = {"own": "This office", "active": states.get(str(one.serial), "Enrolled")}.get(
             standing, standing.title()
         )
+        if standing == "revoked" and views.returns.is_back(one.serial):
+            state = "Revoked, found"
         zone = zones.get(one.serial) or listed_zones.get(one.name) or ""
         version = _version(views.rules.known(one.serial)) if one.roles & RULES_WRITERS else ""
         rows.append(DeviceRow(one, roles_text(one), zone, state, version, standing))
@@ -151,9 +153,23 @@ def remove_page(visit: Visit) -> Page:
     authority = open_authority(visit.venue / AUTHORITY_DIRECTORY)
     device = resolve_device(authority, visit.venue, visit.query.get("device", ""), None)
     is_revoked = any(one.serial == device.serial for one in authority.revocations())
-    return Page(
-        "remove.html", device=device, is_active=device.serial not in authority.released(), is_revoked=is_revoked
-    )
+    is_active, is_found = device.serial not in authority.released(), False
+    if is_revoked:
+        with visit.replica() as replica:
+            is_found = replica.holdings.views.returns.is_back(device.serial)
+    return Page("remove.html", device=device, is_active=is_active, is_revoked=is_revoked, is_found=is_found)
+
+
+@routes.action("/devices/found", "Saving")
+def found_device(form: Submission) -> Done:
+    is_back = form.text("state") == "found"
+    state, lines = "found" if is_back else "missing again", list(found_lines(is_back=is_back))
+
+    def review(device: DeviceCertificate) -> None:
+        form.confirm("found_preview.html", button=f"Mark as {state}", device=device, is_back=is_back, lines=lines)
+
+    device = trio.run(partial(mark_found, form.venue, form.text("device"), is_back=is_back, review=review))
+    return Done(f"{device.name} is marked as {state}. This applies at each bar once it has synced.", to="/devices")
 
 
 @routes.action("/devices/retire", "Retiring the device")
@@ -169,16 +185,19 @@ def retire_device(form: Submission) -> Done:
     return Done(*lines, to="/devices")
 
 
-@routes.action("/devices/revoke", "Checking the revocation")
+@routes.action("/devices/revoke", "Checking the cutoff")
 def revoke_device(form: Submission) -> Done:
     def review(preview: RevocationPreview) -> None:
         if not preview.is_duplicate:
             shown = {"lines": preview_lines(preview), "advice": _key_advice(preview.keys, form.venue)}
-            device = preview.record.device
-            form.confirm("revoke_preview.html", button=f"Revoke {device.name}", device=device, **shown)
+            name, is_revoked = preview.record.device.name, preview.record.is_revoked
+            action = f"Change the cutoff of {name}" if is_revoked else f"Revoke {name}"
+            form.confirm("revoke_preview.html", button=action, heading=action, is_revoked=is_revoked, **shown)
 
     result = trio.run(partial(revoke, form.venue, form.text("device"), _cutoff(form), review=review))
     summary = f"{result.device.name} is revoked. Each device refuses it once the revocation has arrived there."
+    if result.was_revoked:
+        summary = f"The cutoff of {result.device.name} {'was changed' if result.is_new else 'stays as it is'}."
     return Done(summary, *_key_advice(result.keys, form.venue), to="/devices")
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import SELLING, Kind, Operation
 from mesh.core.text import format_count, format_list
 from mesh.entries.sale import decode_sale
 from mesh.entries.table import kind_name
@@ -27,6 +27,7 @@ from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as
 from mesh.office.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
 from mesh.office.revoke import DeviceRecord, RevocationPreview
 from mesh.remedies import ListCases, Publish, advise, option
+from mesh.views.membership.returns import may_have_mac_key
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.top_up_voids import is_top_up_void
 
@@ -102,9 +103,36 @@ def preview_lines(preview: RevocationPreview) -> Iterator[str]:
         yield from (advise("  ", line) for line in _cutoff_lines(preview, money))
         yield "Effect on the entries that this office has:"
         yield from (advise("  ", line) for line in _effect_lines(preview.effect, money))
+        if not record.is_revoked:
+            yield from _decline_lines(record)
     else:
         yield f"The cutoff for {describe_device(record.device)} stays as it is."
     yield from (advise("WARNING: ", line) for line in _warnings(preview.plan))
+
+
+def _decline_lines(record: DeviceRecord) -> Iterator[str]:
+    config, sells = record.config, record.device.roles & SELLING
+    has_mac_key = (config is None or config.takes_small_chips) and may_have_mac_key(record.device, config)
+    if not (sells or has_mac_key):
+        yield "This device has no key to write wristbands, so readers accept them as before."
+        return
+    yield "Guests who may be declined while this device is missing:"
+    if sells:
+        yield "  Those whose top-up or refund on it is after the cutoff, or has not synced."
+        yield "  Those who last used it, if they need an online check or the next bar lacks one of their top-ups."
+    if has_mac_key:
+        yield "  Those with an NTAG21x wristband who spend a top-up that has not reached a disconnected bar."
+    yield advise("If it turns up untouched, ", option("run 'tapmesh venue found'.", "mark it as found on its page."))
+
+
+def found_lines(*, is_back: bool) -> Iterator[str]:
+    """Describe the effect of marking a revoked device as found, or as missing again."""
+    if not is_back:
+        yield "Wristbands that its keys may have written will pay only up to the account that each bar knows."
+        return
+    yield "Readers will stop limiting the wristbands that its keys may have written."
+    yield "It stays revoked. For its unsynced sales to count, load its disk and change the cutoff."
+    yield "WARNING: if anyone has used it or copied its disk, bars will accept their forged balances."
 
 
 def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:

@@ -116,6 +116,10 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
             "These caps do not cover deposits. A forged balance can pay for cups, which can be returned for cash at "
             "any register, so part of the loss in sales can also leave a drawer as cash."
         ),
+        (
+            "After the revocation, the key can still copy wristbands that have money, until their accounts are empty. "
+            f"Each can cost as much as a cloned wristband, plus {currency.format(stolen.limits.ceiling_minor)}."
+        ),
     ]
 
 

@@ -31,7 +31,10 @@ class DeviceReturnsView:
                 self._statements.setdefault(statement.serial, {})[log_id, seq, entry_id] = statement
 
     def is_missing(self, serial: int) -> bool:
-        return serial in self._trust.revocations and not self._latest(serial).is_back
+        return serial in self._trust.revocations and not self.is_back(serial)
+
+    def is_back(self, serial: int) -> bool:
+        return self._latest(serial).is_back
 
     def draft(self, serial: int, *, is_back: bool) -> DeviceReturn:
         return DeviceReturn(serial, min(self._latest(serial).number + 1, UINT32_MAX), is_back)

@@ -153,6 +153,18 @@ def test_devices_are_retired_and_revoked_after_a_preview(browser, venue):
     assert re.search(r"Bar A reader .* REVOKED .* Bar B reader .* retired", tapmesh(venue, "venue", "show"))
 
 
+@pytest.mark.full
+def test_revoked_device_is_marked_as_found_and_missing_again(browser, venue):
+    enrol(venue, "Bar A")
+    address = "/devices/remove?device=Bar+A"
+    browser.confirm(browser.submit(browser.get(address), "/devices/revoke"))
+    assert "Change the cutoff of Bar A?" in browser.submit(browser.get(address), "/devices/revoke").text
+    for state, heading in (("found", "Found: lift"), ("missing again", "Marked as found")):
+        preview = browser.submit(browser.wait_for(address, heading), "/devices/found")
+        assert f"Bar A is marked as {state}" in browser.confirm(preview).text
+    browser.wait_for(address, "Found: lift")
+
+
 def test_retiring_a_ledger_warns_that_it_must_be_revoked(browser, venue):
     enrol(venue, "Ledger", "settlement")
     (link,) = (link for link in browser.wait_for("/devices", "Ledger").links if link.startswith("/devices/remove"))

@@ -50,8 +50,8 @@ class Theft:
     def hold(self, *logs):
         store_logs(self.directory / "manager", *logs)
 
-    def run(self, *options, name="till", status=0):
-        result = CliRunner().invoke(main, ["venue", "revoke", name, "--venue", str(self.directory), *options])
+    def run(self, *options, name="till", status=0, command="revoke"):
+        result = CliRunner().invoke(main, ["venue", command, name, "--venue", str(self.directory), *options])
         assert result.exit_code == status, (result.output, result.exception)
         return " ".join(result.output.split())
 
@@ -163,3 +163,17 @@ def test_revoked_gateway_keeps_the_nights_that_it_ended_before_a_heartbeat(theft
     theft.hold(control, telemetry)
     theft.run("--cut", f"{telemetry.log_id.hex()}:1", name="gate")
     assert theft.query(lambda device: [end.body.night for end in device.views.closes.night_ends()]) == [1]
+
+
+def test_preview_says_which_guests_may_be_declined(theft):
+    assert "Guests who may be declined" in theft.run("--dry-run")
+    assert "readers accept them as before" in theft.run("--dry-run", name="gate")
+
+
+def test_found_device_gets_a_new_cutoff_and_can_go_missing_again(theft):
+    assert "is not revoked; nothing was signed" in theft.run(command="found", status=2)
+    theft.run("--cut", "none")
+    assert "Cutoff changed: 'till'" in theft.run("--cut", "held")
+    for options, is_missing in (([], False), (["--withdraw"], True)):
+        theft.run(*options, command="found")
+        assert theft.query(lambda device: device.views.returns.is_missing(theft.till.certificate.serial)) == is_missing
