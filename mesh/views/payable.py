@@ -37,6 +37,7 @@ class Hold(StrEnum):
     DOUBLE_REISSUE = "double_reissue"
     MISSING_TAPS = "missing_taps"
     """The only reason that a manager may override. The amount allows for what the wristband's records show."""
+    RESERVED = "reserved"
     RIVAL_PAYOUT = "rival_payout"
     PAYOUT_IN_DOUBT = "payout_in_doubt"
     OVERDRAWN = "overdrawn"
@@ -47,6 +48,7 @@ HOLD_TEXTS: Final = {
     Hold.BLOCKED: "the wristband is blocked by an open case",
     Hold.DOUBLE_REISSUE: "the balance comes from a wristband that was replaced twice",
     Hold.MISSING_TAPS: "some of the wristband's taps have not arrived",
+    Hold.RESERVED: "money is reserved for an unfinished order, such as a cash payout",
     Hold.RIVAL_PAYOUT: "another run pays the same balance",
     Hold.PAYOUT_IN_DOUBT: "a payout signed by a revoked or untrusted manager may already have paid the balance",
     Hold.OVERDRAWN: "the balance has fallen since the payout was signed",
@@ -73,15 +75,17 @@ def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Pa
 
     `read_entry` is called only for the taps of :func:`taps_to_read`, which most wristbands do not have.
     """
-    return _assess(views.cards, card, _statement(views, card, read_entry))
+    return _assess(views, card, _statement(views, card, read_entry))
 
 
-def _assess(cards: WristbandsView, card: bytes, statement: AccountStatement) -> Payable:
+def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Payable:
+    cards = views.cards
     account, predecessors = cards.account(card), cards.predecessors(card)
     reasons = {
         Hold.BLOCKED: _has_open_case(account),
         Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
         Hold.MISSING_TAPS: bool(statement.missing or statement.provisional_minor),
+        Hold.RESERVED: bool(views.approvals.open(card)),
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
         Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
     }
@@ -94,7 +98,7 @@ def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntr
     """Return the reasons to cancel a pending payout instead of releasing it, given what has arrived since."""
     cards, card = views.cards, payout.body.card
     statement = _statement(views, card, read_entry)
-    holds = set(_assess(cards, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
+    holds = set(_assess(views, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
     if rivals_of(payout, cards.account(card).payouts):
         holds.add(Hold.RIVAL_PAYOUT)
     elif statement.available_minor < paid_before_reissue_minor(cards.predecessors(card)):

@@ -6,6 +6,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.night_mark import NightEvent, NightMark
+from mesh.views.payable import Hold, assess_payable
 from reader.orders.intent import Basket
 from reader.tap.events import Arm
 from tests.support.register.checkout import greens, reds
@@ -55,3 +56,12 @@ def test_event_without_a_ledger_pays_out_offline(site):
     chip = site.top_up(till, 2000)
     till.is_online = False
     assert till.pay_out(chip)
+
+
+def test_approved_payout_holds_back_the_bank_payout_until_its_tap_arrives(site, till):
+    chip = site.top_up(till, 2000)
+    assert till.pay_out(chip)
+    assert assess_payable(site.gateway.views, chip.card, lambda *_: ()).holds == (Hold.RESERVED,)
+    site.sync()
+    payable = assess_payable(site.gateway.views, chip.card, lambda *_: ())
+    assert (payable.amount_minor, payable.holds) == (0, ())
