@@ -114,6 +114,7 @@ class WristbandAccounts:
                     has_gaps=postings.has_holes,
                     is_reissued_twice=self._reissues.is_reissued_twice(wristband, self.account, self._transactions),
                     tap_minor_max=cap_minor,
+                    is_aborted=lambda record: bool(ledger.aborted_by(record, self._logs.contexts, self._ingest.aborts)),
                 )
         dirty.clear()
 

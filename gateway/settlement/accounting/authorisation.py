@@ -15,6 +15,8 @@
 A record that a manager's adjustment has settled counts as written by a valid tap. After a payment by hand or an expiry,
 a check that would be undecided allows nothing, so that no till falls back on the balance in the record.
 
+A record whose write was aborted, or settled by an adjustment, is treated like that of a valid tap.
+
 A reissue is always ALLOWED up to the unreserved balance, because it is the remedy for the other verdicts.
 
 Missing information never causes a refusal. The decision depends only on the ledger's contents, so it is repeatable.
@@ -94,6 +96,7 @@ def decide_check(
     is_reissued_twice: bool = False,
     tap_minor_max: int = AMOUNT_MINOR_MAX,
     reserved_minor: int = 0,
+    is_aborted: bool = False,
 ) -> CheckDecision | None:
     """Apply the table in the module docstring. Return None if the check is undecided.
 

@@ -215,7 +215,7 @@ def compute_postings(
         invalid_ids,
         valid_claims,
         is_revoked=lambda log: logs[log].is_revoked,
-        aborts=Aborts(aborted.__contains__, lambda record: bool(_aborted_by(record, logs, aborts))),
+        aborts=Aborts(aborted.__contains__, lambda record: bool(aborted_by(record, logs, aborts))),
         read=read,
         payouts=payouts,
     )
@@ -274,13 +274,13 @@ def _history_has_gaps(
 ) -> bool:
     return has_gaps(
         transactions,
-        lambda record: _aborted_by(record, logs, aborts),
+        lambda record: aborted_by(record, logs, aborts),
         lambda tx: record_consumed(load_tap(tx), tx),
         adjustments,
     )
 
 
-def _aborted_by(record: bytes, logs: Mapping[int, LogContext], aborts: AbortIndex) -> set[bytes]:
+def aborted_by(record: bytes, logs: Mapping[int, LogContext], aborts: AbortIndex) -> set[bytes]:
     candidates = [(logs[abort.log], abort) for abort in aborts.of_record.get(record, ())]
     return {log.author.log_key for log, abort in candidates if not log.is_contested(abort.seq, abort.entry_id)}
 

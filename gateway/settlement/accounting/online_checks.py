@@ -11,7 +11,7 @@ it is released, which makes it SPENT.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import takewhile
 
@@ -31,7 +31,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckResponse, CheckVerdict, verify_check_response
 from mesh.entries.approval_release import APPROVAL_RELEASE
 from mesh.entries.definition import InvalidEntry
-from mesh.entries.transaction import Transaction
+from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX, ENTRY_SEQ_MAX
@@ -149,6 +149,7 @@ class OnlineCheckTable:
         has_gaps: bool,
         is_reissued_twice: bool,
         tap_minor_max: int,
+        is_aborted: Callable[[bytes], bool],
     ) -> None:
         """Decide a wristband's checks again after its account was recomputed."""
         self._index_consumed(wristband, transactions)
@@ -171,6 +172,7 @@ class OnlineCheckTable:
                     is_reissued_twice=is_reissued_twice,
                     tap_minor_max=tap_minor_max,
                     reserved_minor=reserved_minor,
+                    is_aborted=is_aborted(row.record_hash[:HASH_PREFIX_BYTES]),
                 )
             is_obsolete = row.verdict is not None and decision is not None and decision.verdict is CheckVerdict.SPENT
             if decision is None or decision == row.judgement or is_obsolete:

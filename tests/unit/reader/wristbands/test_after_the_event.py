@@ -65,3 +65,13 @@ def test_approved_payout_holds_back_the_bank_payout_until_its_tap_arrives(site, 
     site.sync()
     payable = assess_payable(site.gateway.views, chip.card, lambda *_: ())
     assert (payable.amount_minor, payable.holds) == (0, ())
+
+
+def test_ledger_approves_the_record_of_a_cancelled_sale(site, till):
+    bar, chip = site.reader("Bar"), site.top_up(till, 2000)
+    bar.sale(800)
+    bar.hold(chip, torn_after=len(chip.slots[0]))
+    bar.cancel()
+    site.sync()
+    assert till.presented(chip).view.record.balance == 1200
+    assert till.pay_out(chip)

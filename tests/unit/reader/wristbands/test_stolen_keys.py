@@ -6,6 +6,10 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.device_return import DeviceReturn
+from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
+from mesh.entries.rules import RULES_ADJUSTMENTS
+from mesh.entries.wristband_record import record_hash
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.factory import LogWriter
 from tests.support.register.partitions import Site
 
@@ -88,6 +92,25 @@ def test_stolen_manager_cannot_report_itself_back(site):
     site.gateway.append(log, Kind.DEVICE_RETURN, DeviceReturn(log.device.certificate.serial, 1, True).encode())
     site.revoke(log.device, (log, 1))
     assert spend_top_up_in_transit(site) == 2000
+
+
+@BOTH_CHIPS
+@pytest.mark.parametrize("reason", [Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP])
+def test_wristband_passes_an_online_check_once_its_top_up_is_settled(site, is_small, reason):
+    fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, bytes(4), bytes(16), rules=RULES_ADJUSTMENTS)
+    site.publish(Kind.VENUE_CHANGE, make_initial_change(site.office.log_id, fields))
+    till, lost = site.readers
+    chip = site.top_up(till, 2000, is_small=is_small)
+    assert lost.perform(chip, Operation.TOP_UP, 30_000)
+    gap = GapExtent(2, 2) if reason is Reason.MISSING_TAPS else None
+    if gap is None:
+        site.sync()
+    lose(site, lost)
+    assert not till.pay_out(chip)
+    subject = record_hash(till.presented(chip).view.record.encode())[:16]
+    credit = ManagerAdjustment(reason=reason, subject=subject, card=chip.card, wristband_minor=30_000, gap=gap)
+    site.publish(Kind.MANAGER_ADJUSTMENT, credit.encode())
+    assert till.pay_out(chip) == 32_000
 
 
 def meter(reader):
