@@ -12,10 +12,8 @@
 | the account is negative | OVERDRAWN |
 | otherwise | ALLOWED, up to the account's unreserved balance and the per-tap cap |
 
-A record that a manager's adjustment has settled counts as written by a valid tap. After a payment by hand or an expiry,
-a check that would be undecided allows nothing, so that no till falls back on the balance in the record.
-
-A record whose write was aborted, or settled by an adjustment, is treated like that of a valid tap.
+A record that was aborted, or that a manager's adjustment has settled, counts as written by a valid tap. After a payment
+by hand or an expiry, a check that would be undecided allows nothing, so that no till falls back on the record.
 
 A reissue is always ALLOWED up to the unreserved balance, because it is the remedy for the other verdicts.
 
@@ -114,7 +112,7 @@ def decide_check(
     is_closed = any(one.reason in CLOSING_ACCOUNT and one.wristband_minor for one in adjustments)
     undecided = CheckDecision(CheckVerdict.ALLOWED) if is_closed else None
     settled = {one.subject for one in adjustments if one.gap is not None} | settled_records(account)
-    if presented not in settled and not any(tx.written == presented for tx in account.counted):
+    if not (is_aborted or presented in settled or any(tx.written == presented for tx in account.counted)):
         is_known = find_writer(record_hash, account.uncounted) is not None
         return CheckDecision(CheckVerdict.NOT_COUNTED) if is_known else undecided
     if account.balance_minor < record_balance_minor and has_gaps:
