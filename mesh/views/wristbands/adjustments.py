@@ -5,6 +5,7 @@
 * One that fills a gap lapses when any tap within that gap arrives, trusted or not, or when its only write turns out to
   be aborted. What remains of the gap is open again. It also yields to one whose longer gap contains its own.
 * One that settles an untrusted tap lapses when that tap leaves suspense.
+* The venue bears the debit of either if a till or a manager decides that the taps were not the guest's.
 """
 
 from __future__ import annotations
@@ -46,12 +47,32 @@ def apply_adjustments(
 
     current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
     effective = tuple(one for one in current if not any(_contains(other.body, one.body) for other in current))
-    balance_minor = account.balance_minor + sum(signed.body.wristband_minor for signed in effective)
+    balance_minor = account.balance_minor + _net_minor(effective)
     return replace(account, balance_minor=balance_minor, adjustments=effective)
 
 
 def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
     return inner.gap is not None and outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
+
+
+def forgive_disputed(account: WristbandAccount, *, disputes_all_gaps: bool) -> WristbandAccount:
+    """Return the account with no debit for the disputed taps that adjustments post, and in full for the others."""
+    as_signed = {signed.entry_id: signed for signed in signed_adjustments(account.claims)}
+
+    def forgive(signed: SignedAdjustment) -> SignedAdjustment:
+        body = signed.body
+        posts_taps = body.reason in {Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP}
+        if (posts_taps and body.subject in account.disputed) or (disputes_all_gaps and body.gap is not None):
+            return signed._replace(body=replace(body, wristband_minor=max(0, body.wristband_minor)))
+        return signed
+
+    effective = tuple(forgive(as_signed[signed.entry_id]) for signed in account.adjustments)
+    change_minor = _net_minor(effective) - _net_minor(account.adjustments)
+    return replace(account, balance_minor=account.balance_minor + change_minor, adjustments=effective)
+
+
+def _net_minor(adjustments: Iterable[SignedAdjustment]) -> int:
+    return sum(signed.body.wristband_minor for signed in adjustments)
 
 
 def superseding(account: WristbandAccount, draft: ManagerAdjustment) -> ManagerAdjustment:

@@ -38,6 +38,7 @@ from mesh.views.wristbands.account import (
     index_by_record_read,
     walk_branch,
 )
+from mesh.views.wristbands.adjustments import forgive_disputed
 from mesh.views.wristbands.claims import FIRST_RULES, decision_claim, signed_decisions, signed_top_up_credits
 from mesh.views.wristbands.decisions import effective_decisions
 from mesh.views.wristbands.missing_top_ups import credit_missing_top_ups, effective_top_up_credits
@@ -106,7 +107,8 @@ def apply_reimbursements(account: WristbandAccount, claims: Iterable[Reimburseme
     )
     if account.rules < RULES_ACCOUNTS:
         return account
-    return disputes.record_disputes(account, disputed)
+    account = disputes.record_disputes(account, disputed)
+    return forgive_disputed(account, disputes_all_gaps=disputes.disputes_missing_writes(account))
 
 
 def _claimed_taps(account: WristbandAccount, claim: ReimbursementClaim) -> Sequence[Transaction]:

@@ -1,0 +1,201 @@
+"""Draft the adjustments that post missing and untrusted taps (docs/spec/adjustments.md).
+
+What the records prove is drafted as it stands. Anything else has a :class:`Doubt`, and needs a :class:`Verdict`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import SELLING, Operation, Role
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.night_mark import SignOffType
+from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import decode_record
+from mesh.views.device_views import DeviceViews
+from mesh.views.membership.returns import may_have_mac_key
+from mesh.views.missing_taps import ReadEntry, wristband_source
+from mesh.views.night.nights import find_nights
+from mesh.views.night.scope import NightIndex
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.adjustments import superseding
+from mesh.views.wristbands.gap_search import HistoryGap, search_history
+from mesh.views.wristbands.losses import suspense_transactions
+from mesh.views.wristbands.overview import scan_wristbands
+from mesh.views.wristbands.witnesses import WriterProof
+
+
+class Doubt(StrEnum):
+    IN_SERVICE = "in_service"
+    STOLEN_KEY = "stolen_key"
+    UNTRUSTED = "untrusted"
+    UNKNOWN_WRITER = "unknown_writer"
+    UNKNOWN_AMOUNT = "unknown_amount"
+
+
+class Verdict(StrEnum):
+    ACCEPT = "accept"
+    SALES_ONLY = "sales-only"
+    """Accepts purchases and their voids. Rejects top-ups, refunds, payouts and reissues."""
+    REJECT = "reject"
+
+
+@dataclass(frozen=True, slots=True)
+class UnpostedTaps:
+    """A gap, or a tap in suspense. `draft` believes the records."""
+
+    draft: ManagerAdjustment
+    device: DeviceCertificate | None
+    doubt: Doubt | None
+    purchases_minor: int
+    """The net change of the balance that counts under `Verdict.SALES_ONLY`."""
+
+    def decide(self, verdict: Verdict | None) -> ManagerAdjustment | None:
+        """Return the adjustment to sign, if any. The verdict applies only in doubt."""
+        if self.doubt is None or verdict is Verdict.ACCEPT:
+            return self.draft
+        if verdict is None:
+            return None
+        change_minor = self.purchases_minor if verdict is Verdict.SALES_ONLY else 0
+        return replace(
+            self.draft,
+            wristband_minor=change_minor if self.draft.wristband_minor else 0,
+            sales_minor=0 if self.draft.gap is None else -change_minor,
+            top_ups_minor=0,
+        )
+
+
+class TapSearch:
+    """Finds unposted taps in a snapshot of the views.
+
+    Args:
+        given_up: Devices to treat as written off, besides those that are.
+        bar: The device to which the manager attributes the gaps whose writer is in doubt.
+    """
+
+    def __init__(
+        self,
+        views: DeviceViews,
+        read_entry: ReadEntry,
+        given_up: Collection[DeviceCertificate] = (),
+        bar: DeviceCertificate | None = None,
+    ) -> None:
+        self._views, self._source, self._bar = views, wristband_source(views, read_entry), bar
+        self._nights, self._log_ids = find_nights(views), views.cards.log_ids()
+        self._index = NightIndex(self._nights)
+        self._devices = {device.serial: device for device in views.devices.all()}
+        sign_offs = [one.body for one in views.closes.sign_offs() if one.body.type is not SignOffType.CLOSED]
+        revoked = views.trust.revocations.serials()
+        self._named = {device.serial for device in given_up}
+        gone = {*self._named, *revoked, *(one.serial for one in sign_offs if one.type is not SignOffType.WRITTEN_OFF)}
+        self._given_up = gone | {one.serial for one in sign_offs}
+        self._lost_keys = {one.log_key for one in self._devices.values() if one.serial in gone and one.roles & SELLING}
+        self._is_mac_key_stolen = any(
+            may_have_mac_key(self._devices.get(serial), views.venue.document())
+            for serial in filter(views.returns.is_missing, revoked)
+        )
+
+    def find(self, cards: Iterable[bytes] | None = None, *, with_posted: bool = False) -> list[UnpostedTaps]:
+        """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
+        if cards is None:
+            overview = scan_wristbands(self._views.tables, self._views.trust, {})
+            cards = {*overview.plain_with_gaps, *overview.others}
+        return [found for card in sorted(cards) for found in self._search(card, with_posted=with_posted)]
+
+    def _search(self, card: bytes, *, with_posted: bool) -> Iterator[UnpostedTaps]:
+        cards = self._views.cards
+        account = cards.account(card)
+        posted = {signed.body.subject for signed in account.adjustments}
+        credit_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
+        for gap in search_history(cards, card, self._source.witnesses(card)):
+            is_wanted = not gap.is_filled or (with_posted and gap.record.hash in posted)
+            if is_wanted and not (gap.is_cancelled or gap.is_untrusted):
+                yield (found := self._of_gap(account, gap, credit_minor))
+                credit_minor -= max(0, found.draft.top_ups_minor)
+        for txn in suspense_transactions(account, set(filter(cards.is_aborted, account.uncounted))):
+            if with_posted or txn.written not in posted:
+                yield self._of_untrusted(card, account, txn)
+
+    def _of_gap(self, account: WristbandAccount, gap: HistoryGap, credit_minor: int) -> UnpostedTaps:
+        doubt = self._doubt(gap)
+        # A device that has aborted the last write still has its log, so another one made the earlier writes.
+        writers = gap.witness.writers if not gap.is_aborted else self._lost_devices()
+        device = max(writers, key=lambda one: (one.serial in self._named, one.serial in self._given_up), default=None)
+        if doubt is not None and self._bar is not None:
+            device = self._bar
+        sales_minor, top_ups_minor = _split(gap, SELLING if device is None else device.roles, credit_minor)
+        draft = ManagerAdjustment(
+            reason=Reason.MISSING_TAPS,
+            subject=gap.record.hash,
+            card=gap.card,
+            wristband_minor=max(0, gap.change_minor) if gap.is_disputed else gap.change_minor,
+            serial=None if device is None else device.serial,
+            sales_minor=sales_minor,
+            top_ups_minor=top_ups_minor,
+            night=self._night_of_gap(gap, device),
+            gap=gap.extent,
+        )
+        return UnpostedTaps(superseding(account, draft), device, doubt, min(0, max(gap.change_minor, -sales_minor)))
+
+    def _lost_devices(self) -> list[DeviceCertificate]:
+        return [device for device in self._devices.values() if device.log_key in self._lost_keys]
+
+    def _doubt(self, gap: HistoryGap) -> Doubt | None:
+        witness = gap.witness
+        writers = self._lost_devices() if gap.is_aborted else witness.writers
+        keys, is_signed = {one.log_key for one in writers}, witness.proof is WriterProof.SIGNATURE
+        is_stolen = any(self._views.returns.is_missing(one.serial) for one in writers)
+        applies = {
+            Doubt.IN_SERVICE: bool(witness.writers) and self._given_up.isdisjoint(one.serial for one in writers),
+            Doubt.STOLEN_KEY: is_stolen or not gap.is_corroborated or (self._is_mac_key_stolen and not is_signed),
+            Doubt.UNKNOWN_AMOUNT: gap.is_aborted or not gap.is_change_exact,
+            Doubt.UNKNOWN_WRITER: (
+                len(keys) != 1 or witness.proof is WriterProof.NONE or (gap.writes > 1 and bool(self._lost_keys - keys))
+            ),
+        }
+        return next((doubt for doubt, is_true in applies.items() if is_true), None)
+
+    def _night_of_gap(self, gap: HistoryGap, device: DeviceCertificate | None) -> int:
+        """Records have no time. Take the device's first unclosed night between the taps before and after the gap."""
+        taps = (
+            (decode_record(written).seq, self._night_of(txn))
+            for txn, written in self._views.cards.taps(gap.card)
+            if txn.operation != MOVED_AWAY
+        )
+        last = self._index.newest if gap.witness.tap is None else self._night_of(gap.witness.tap)
+        first = min(last, max((night for seq, night in taps if seq < gap.extent.first_seq), default=1))
+        parts = ((one.number, one.part_of(device.serial)) for one in self._nights[first - 1 : last] if device)
+        return next((night for night, part in parts if part and not part.close and part.current_night <= night), last)
+
+    def _night_of(self, txn: Transaction) -> int:
+        return self._index.night_of(self._log_ids[txn.log], txn.seq)
+
+    def _of_untrusted(self, card: bytes, account: WristbandAccount, txn: Transaction) -> UnpostedTaps:
+        serial = self._views.trust.author(self._log_ids[txn.log])
+        draft = ManagerAdjustment(
+            reason=Reason.UNTRUSTED_TAP,
+            subject=txn.written,
+            card=card,
+            wristband_minor=txn.delta_minor,
+            serial=serial,
+            night=self._night_of(txn),
+        )
+        purchases_minor = txn.delta_minor if txn.operation in {Operation.SALE, Operation.VOID} else 0
+        device = None if serial is None else self._devices.get(serial)
+        return UnpostedTaps(superseding(account, draft), device, Doubt.UNTRUSTED, purchases_minor)
+
+
+def _split(gap: HistoryGap, roles: Collection[Role], credit_minor: int) -> tuple[int, int]:
+    """Divide a gap into sales and top-ups. `credit_minor` is what a manager has credited for lost top-ups."""
+    change_minor = gap.change_minor
+    if Role.TILL not in roles:
+        return -change_minor, 0
+    if Role.READER not in roles or gap.record.balance == 0:  # A payout empties the wristband.
+        return 0, change_minor
+    top_ups_minor = gap.amounts.credited_minor
+    if top_ups_minor is None:
+        top_ups_minor = max(0, change_minor, credit_minor if gap.writes > 1 else 0)
+    return top_ups_minor - change_minor, top_ups_minor
