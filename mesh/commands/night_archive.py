@@ -41,7 +41,7 @@ from mesh.views.night.report import NightReport
     "--incomplete", is_flag=True, help="Archive the night even if it is incomplete, and list what is missing."
 )
 def close(place: Path | None, directory: Path | None, out: Path | None, number: int | None, incomplete: bool) -> None:
-    """Write a signed archive of a night, and move all readers on to the next night.
+    """Write a signed archive of a night, and make all readers close it.
 
     DIR belongs to a gateway, a manager or the settlement service, whose program may be running. The archive is a ZIP
     file with the report and all entries so far, but no keys. If missing entries arrive later, close the night again.
@@ -75,9 +75,10 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
     night = archived.night
     echo_lines(_written_lines(archived.path, archived.checked, night))
     if not archived.is_published:
-        echo("Readers have not been notified. To move them on to the next night, also run this on a gateway.")
+        echo("Readers have not been notified. To make them close the night, also run this on a gateway.")
     elif not night.is_corrections:
-        echo(f"Readers that are still in night {night.number} will close it and move on when they next sync.")
+        echo(f"Readers that are still in night {night.number} will close it when they next sync.")
+        echo("The next night begins when staff type 'open' or 'float' at a bar.")
         if not archived.is_running:
             echo("This device must sync first: start it, or at the office run 'tapmesh venue publish'.")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
@@ -29,6 +29,8 @@ class ReaderNight:
     """When it closed this night, by its own clock; None if it has not, or has sold since."""
     is_event_over: bool = False
     """True if a manager has ended the event before this night, so that whatever it records is a correction."""
+    is_archived: bool = field(default=False, compare=False)
+    """True if this night is archived, so that staff may open the next one without closing it again."""
 
     @property
     def is_closed(self) -> bool:
@@ -48,22 +50,24 @@ def reader_night(views: DeviceViews, device: DeviceCertificate) -> ReaderNight:
     own, close = _last_night(views, device)
     number = max(1, own)
     is_over = number > (views.closes.last_night() or NIGHTS_MAX)
-    return ReaderNight(number, None if close is None else close.time_ms, is_over)
+    return ReaderNight(number, None if close is None else close.time_ms, is_over, number <= _archived_night(views))
 
 
 def follow_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
     """Return how a reader moves on by itself, after what it has heard; None if it stays.
 
-    It leaves a night that is archived, or that it has finished and that others have left. It has finished a night
-    that it has closed or that a manager has signed for, and any night before its first entry.
+    It leaves a night that it has finished and that others have left. It has finished a night that it has closed, that
+    is archived or that a manager has signed for, and any night before its first entry. An archive alone only makes it
+    close, once: a last sale must not begin the next night.
     """
-    archived = min(max((end.body.night for end in views.closes.night_ends()), default=0), NIGHTS_MAX - 1)
-    target = max(opened_night(views), archived + 1, min((views.closes.last_night() or 0) + 1, NIGHTS_MAX))
-    if target == 1:
+    archived = _archived_night(views)
+    target = max(opened_night(views), archived, min((views.closes.last_night() or 0) + 1, NIGHTS_MAX))
+    if target == 1 and not archived:
         return None
     own, close = _last_night(views, device)
     if target <= own:
-        return None
+        is_due = own == archived and close is None and not DeviceRecord(views, device, ()).has_closed(own)
+        return Step(close=own) if is_due else None
     enter = NightMark(NightEvent.ENTERED, target)
     if archived >= max(1, own):
         return Step(None if close is not None and own == archived else archived, enter)
@@ -75,6 +79,8 @@ def follow_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
 def open_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
     """Return what staff's request to open a night signs; None if the reader is in a night that is known to be open."""
     night = reader_night(views, device)
+    if night.is_archived and not night.is_closed:
+        return Step(night.number, NightMark(NightEvent.OPENED, night.number + 1))
     number = min(night.number + night.is_closed, NIGHTS_MAX)
     is_news = number > night.number or number > max(1, opened_night(views))
     return Step(enter=NightMark(NightEvent.OPENED, number)) if is_news else None
@@ -83,7 +89,7 @@ def open_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
 def night_to_close(views: DeviceViews, device: DeviceCertificate) -> int:
     """Return the night that `close` is about: the reader's own, or the one before if that is not known to have begun.
 
-    An archive moves readers on while their staff may still be closing, and nobody may close a night in advance.
+    The event's end moves readers on while their staff may still be closing, and nobody may close a night in advance.
     """
     number = reader_night(views, device).number
     return number if number <= max(1, opened_night(views)) else min(number, find_nights(views)[-1].number)
@@ -105,6 +111,10 @@ def archive_drafts(end: NightEndBody) -> list[EntryDraft]:
         EntryDraft(Lane.CONTROL, Kind.NIGHT_MARK, mark.encode()),
         EntryDraft(Lane.CONTROL, Kind.NIGHT_END, end.encode()),
     ]
+
+
+def _archived_night(views: DeviceViews) -> int:
+    return min(max((end.body.night for end in views.closes.night_ends()), default=0), NIGHTS_MAX - 1)
 
 
 def _last_night(views: DeviceViews, device: DeviceCertificate) -> tuple[int, Close | None]:

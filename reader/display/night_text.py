@@ -14,6 +14,7 @@ OLD_CLOSE_MS: Final = 6 * 3_600_000
 OPEN: Final = "open"
 CLOSE: Final = "close"
 _CORRECTIONS: Final = _("The event has ended: further sales and payouts are recorded as corrections.")
+_NEW_EVENING: Final = _("New evening? Open the next night before you sell.")
 
 
 def night_status(night: ReaderNight, now_ms: int, *, is_counted: bool) -> NightStatus:
@@ -23,11 +24,14 @@ def night_status(night: ReaderNight, now_ms: int, *, is_counted: bool) -> NightS
         return NightStatus(_("Event ended"), _("Sales are recorded as corrections."))
     if night.closed_ms is None:
         step = (_("Close night {number}").format(number=number), CLOSE) if is_counted else None
-        return NightStatus(_("Night {number}").format(number=number), step=step)
+        label = _("Night {number}").format(number=number)
+        if night.is_archived:
+            return NightStatus(label, _NEW_EVENING, step, _open_label(night))
+        return NightStatus(label, step=step)
     label, opening = _("Night {number} closed").format(number=number), _open_label(night)
     if now_ms - night.closed_ms < OLD_CLOSE_MS:
         return NightStatus(label, _("A sale reopens it."), opening=opening)
-    return NightStatus(label, _("New evening? Open the next night before you sell."), (opening, OPEN), opening)
+    return NightStatus(label, _NEW_EVENING, (opening, OPEN), opening)
 
 
 def night_text(night: ReaderNight) -> str:
@@ -43,6 +47,8 @@ def night_text(night: ReaderNight) -> str:
 def closed_text(closed: int, night: ReaderNight, *, by_office: bool = False) -> str:
     """Confirm the close of night `closed`, after which the reader is in `night`."""
     if closed == night.number and not night.is_event_over:
+        if by_office:
+            return sentences(_("The office has closed night {number}.").format(number=closed), _("A sale reopens it."))
         text = _("Night {number} is closed. A further sale reopens it, and you must then close it again.")
         return text.format(number=closed)
     if closed == night.number:

@@ -71,7 +71,7 @@ class NightKeeper:
         return _closed_reply(closed, self.night)
 
     async def open(self) -> bool:
-        """Open the next night if this one is closed and the event goes on. Return False if nothing has changed."""
+        """Open the next night if this one is closed or archived, and the event goes on. Return True after a change."""
         async with self._lock:
             before = self.night.number
             await self._follow()
@@ -153,4 +153,5 @@ def _night_reply(night: ReaderNight, *, is_reopened: bool = False) -> RegisterRe
     text = night_text(night)
     if is_reopened and not (night.is_closed or night.is_event_over):
         text = f"Night {night.number} is open again: close it again after the last sale."
+        text += " If this is a new evening, type 'open' now." if night.is_archived else ""
     return notice_reply("night", "", text, **night_fields(night))

@@ -87,7 +87,7 @@ class Event:
     @_at_reader
     def sell(self, reader: Reader, choice: int) -> None:
         self._set_up(reader)
-        self._mistake(reader.closed_in == self.diary.evening and (self.diary.archives or not reader.bar.shown_night()))
+        self._mistake(reader.closed_in == self.diary.evening and not reader.bar.shown_night())
         self._mistake(not reader.bar.shown_night() and self.diary.newest_night < self.diary.evening)
         amount = 100 + sum(len(life.sales) for life in self.diary.lives)
         if choice % 2:

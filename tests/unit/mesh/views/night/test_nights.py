@@ -105,12 +105,12 @@ def test_drawer_event_after_the_close_neither_reopens_nor_begins_a_night(event, 
     assert event.nights() == [{}] and event.night_of(count) == 1
 
 
-def test_archive_moves_every_bar_on_and_the_returning_one_completes_the_night(event, bars):
+def test_every_bar_follows_out_of_an_archived_night_and_the_returning_one_completes_the_night(event, bars):
     a, b = bars
     a.close()
     event.archive(1)
     newcomer = Bar(event, "C")
-    do(a.sell, newcomer.sell)
+    do(a.open, a.sell, newcomer.sell)
     assert event.nights()[0] == {"B": "silent"}
     b.hear()
     assert b.night.number == 2
