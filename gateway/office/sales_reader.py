@@ -16,7 +16,8 @@ from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.office.payouts.planning import event_config
-from mesh.views.night.drawers import drawer_shifts, drawers_of_night
+from mesh.views.night.adjustments import night_adjustments
+from mesh.views.night.drawers import adjust_drawers, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
 from mesh.views.night.provisional import Finality, find_finality
@@ -75,10 +76,12 @@ class SalesReader:
         self._resume_at = 0
         registers = read_registers(holdings, unposted, night_index).values()
         shifts = [shift for logs in registers for shift in drawer_shifts(holdings, logs, night_index)]
+        in_effect = night_adjustments(views, nights)
+        shifts = adjust_drawers(shifts, in_effect, nights)
         periods = {"": Period(WHOLE_EVENT, find_finality(holdings), [shift.drawer for shift in shifts])}
         for night in nights:
             scope, finality = Scope(scope_kind(night), night.number), find_finality(holdings, night.number)
             periods[str(night.number)] = Period(scope, finality, drawers_of_night(shifts, night.number))
-        adjustments = place_adjustments((one.body for one in views.cards.adjustments()), views)
+        adjustments = place_adjustments((one.body for one in in_effect), views)
         currency, name_of = event_config(views).currency, product_names(views.catalogue.known())
         return Sales(currency, copy(self._index), name_of, periods, adjustments)

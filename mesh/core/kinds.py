@@ -114,6 +114,8 @@ class Kind(IntEnum):
     """A manager's transfer between a wristband, a bar or trader, and the venue, with its reason; control lane."""
     DEVICE_RETURN = 58
     """A manager's statement that a revoked device is back in safe hands, or its withdrawal; control lane."""
+    ADJUSTED_STATEMENT = 62
+    """A TRADER_STATEMENT whose totals include managers' corrections; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

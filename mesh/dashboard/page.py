@@ -107,7 +107,9 @@ def _sources(report: NightReport) -> str:
     text = f"Total {amount(report, total_minor)} = {amount(report, top_ups_minor)} {label}"
     if report.money.unsettled_top_ups_minor:
         text += f" ({amount(report, report.money.unsettled_top_ups_minor)} not settled yet)"
-    return " + ".join((text, *(f"{amount(report, minor)} {label}" for label, minor in others if minor)))
+    text = " + ".join((text, *(f"{amount(report, minor)} {label}" for label, minor in others if minor)))
+    adjusted = " and ".join(f"{amount(report, minor)} {label}" for label, minor in report.adjusted_takings().items())
+    return f"{text}. Managers posted {adjusted}." if adjusted else text
 
 
 def _problems(report: NightReport, remedy: Remedy) -> Markup:

@@ -47,7 +47,7 @@ from mesh.entries.supplement import SUPPLEMENT
 from mesh.entries.tap import ABORT, TAP
 from mesh.entries.till import TILL
 from mesh.entries.top_up_credit import TOP_UP_CREDIT
-from mesh.entries.trader import TRADER, TRADER_PAYMENT, TRADER_STATEMENT
+from mesh.entries.trader import ADJUSTED_STATEMENT, TRADER, TRADER_PAYMENT, TRADER_STATEMENT
 from mesh.entries.trust import FORK_PROOF, REVOCATION
 from mesh.errors import PeerError
 
@@ -59,7 +59,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     SIGN_OFF,
     DEVICE_RETURN,
     CHIP_KEY,
-    *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT),
+    *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL),

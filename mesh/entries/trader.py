@@ -6,6 +6,8 @@
     TRADER_PAYMENT   = [name, day, amount_minor, repeat, is_cancelled]
     TRADER_STATEMENT = [number, name, night, day, previous, digest(32), [amount_minor, ...], known_entries]
 
+ADJUSTED_STATEMENT is a TRADER_STATEMENT with one more amount, the sum of the managers' corrections, which is not 0.
+
 These entries reach every device and cannot be erased, so the trader's business name is their only text.
 """
 
@@ -96,6 +98,12 @@ class Amounts(NamedTuple):
     commission: int = 0
     commission_vat: int = 0
     paid: int = 0
+    corrections: int = 0
+    """What managers have added to the amount due, free of commission."""
+
+    def stored(self) -> tuple[int, ...]:
+        """Return the totals as entries and files have them. Earlier releases know no corrections."""
+        return tuple(self) if self.corrections else self[:-1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,9 +121,13 @@ class IssuedStatement:
     known_entries: int = 0
     """The number of money entries, of all devices, from which it was issued."""
 
+    @property
+    def kind(self) -> Kind:
+        return Kind.ADJUSTED_STATEMENT if self.amounts.corrections else Kind.TRADER_STATEMENT
+
     def encode(self) -> bytes:
         header = self.number, self.trader, self.night, _day_number(self.day), self.previous
-        return encode([*header, self.digest, list(self.amounts), self.known_entries])
+        return encode([*header, self.digest, list(self.amounts.stored()), self.known_entries])
 
 
 def decode_assignment(body: bytes) -> Assignment:
@@ -152,8 +164,8 @@ def decode_payment(body: bytes) -> Payment:
             raise BadTraderEntry("a TRADER_PAYMENT body must be [name, day, amount_minor, repeat, is_cancelled]")
 
 
-def decode_issued_statement(body: bytes) -> IssuedStatement:
-    """Decode and validate a TRADER_STATEMENT body, or raise :class:`BadTraderEntry` or another `PeerError`."""
+def decode_issued_statement(body: bytes, kind: Kind = Kind.TRADER_STATEMENT) -> IssuedStatement:
+    """Decode and validate a statement of this kind, or raise :class:`BadTraderEntry` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [number, trader, night, day, previous, digest, list(values), known] if (
             is_int_in(number, 1, UINT32_MAX)
@@ -163,7 +175,9 @@ def decode_issued_statement(body: bytes) -> IssuedStatement:
             and is_int_in(previous, 0, number - 1)
             and is_int_in(known, 0, UINT32_MAX)
             and is_bytes_of(digest, DIGEST_BYTES)
-            and len(amounts := [value for value in values if _is_amount(value)]) == len(values) == len(Amounts._fields)
+            and len(amounts := [value for value in values if _is_amount(value)]) == len(values)
+            and len(amounts) == len(Amounts._fields) - (kind is Kind.TRADER_STATEMENT)
+            and (kind is Kind.TRADER_STATEMENT or amounts[-1])
         ):
             return IssuedStatement(number, trader, night, _date_of(day), previous, digest, Amounts(*amounts), known)
         case _:
@@ -236,4 +250,11 @@ TRADER_PAYMENT: Final = EntryDefinition(
 )
 TRADER_STATEMENT: Final = EntryDefinition(
     Kind.TRADER_STATEMENT, Lane.CONTROL, lambda body, root: decode_issued_statement(body), _show_statement, _MANAGERS
+)
+ADJUSTED_STATEMENT: Final = EntryDefinition(
+    Kind.ADJUSTED_STATEMENT,
+    Lane.CONTROL,
+    lambda body, root: decode_issued_statement(body, Kind.ADJUSTED_STATEMENT),
+    _show_statement,
+    _MANAGERS,
 )

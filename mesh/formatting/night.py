@@ -34,6 +34,9 @@ PLACE_LABELS: Final = {
     "in the ledger": "sales settled",
     "bank payouts": "signed bank payouts",
     "donations": "donated",
+    "paid by hand": "paid to guests by hand",
+    "expired": "expired balances",
+    "corrections for traders": "corrections for traders",
 }
 STATE_LABELS: Final = {BY_COURIER: "awaiting a courier"} | {state: state.replace("_", " ") for state in DeviceState}
 
@@ -45,6 +48,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
     sections = {
         "Problems, worst first": _problem_lines(report),
         **(_event_money(report, wording) if report.scope is ScopeKind.EVENT else _night_money(report, wording)),
+        "Posted by managers, included above": _amount_lines(report.adjusted_takings(), wording),
         "Nights": _nights_table(report.nights, wording),
         f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": _abridged_table(
             ("Bar", "Status", "Next step"),

@@ -208,6 +208,13 @@ def traders():
     return [as_history(VENUE, [LogWriter(BARS[0]), office])]
 
 
+def adjusted_statements():
+    office = checkpoints.office_log([])
+    issued = IssuedStatement(1, "Marie", 0, date(2031, 7, 5), 0, bytes(32), Amounts(corrections=500))
+    office.append(issued.kind, issued.encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), office])]
+
+
 SOURCES = (
     released_events,
     wristband_histories,
@@ -220,6 +227,7 @@ SOURCES = (
     device_returns,
     bank_payouts,
     traders,
+    adjusted_statements,
 )
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from mesh.core.device_name import same_device_name
 from mesh.entries.trader import Payment
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, TraderBook
-from mesh.office.traders.figures import amount_due, apply_payments
+from mesh.office.traders.figures import AppliedAdjustment, amount_due, apply_payments
 from mesh.office.traders.statement import WHOLE_EVENT, AppliedPayment, BarNight, Contents, amounts_by_night
 from mesh.views.config.document import VenueConfig
 from mesh.views.night.nights import current_night
@@ -32,6 +32,7 @@ class TraderAccount:
     trader: Trader
     bars: Sequence[BarNight]
     payments: Sequence[Payment]
+    corrections: Sequence[AppliedAdjustment] = ()
 
 
 class Accounts:
@@ -52,7 +53,12 @@ class Accounts:
                     if holder is None and bar.figures.lines and (likely := self._likely_holder(register, bar.night)):
                         self.namesakes.append(UnassignedNamesake(register, min(bar.night, self._last_night), likely))
         self.traders = [
-            TraderAccount(trader, sorted(bars[trader.name], key=lambda bar: bar.night), book.payments(trader))
+            TraderAccount(
+                trader,
+                sorted(bars[trader.name], key=lambda bar: bar.night),
+                book.payments(trader),
+                self._corrections(trader),
+            )
             for trader in book.traders()
             if names is None or trader.name in names
         ]
@@ -60,7 +66,8 @@ class Accounts:
     def contents(self, account: TraderAccount, config: VenueConfig, night: int = WHOLE_EVENT) -> Contents:
         """Return the present contents of the account's statement for a night, or for the whole event."""
         bars = tuple(bar for bar in account.bars if night in {WHOLE_EVENT, bar.night})
-        has_corrections = any(number > self._last_night for number in (night, *(bar.night for bar in bars)))
+        corrections = tuple(one for one in account.corrections if night in {WHOLE_EVENT, one.night})
+        last = max([night, *(bar.night for bar in bars), *(one.night for one in corrections)])
         return Contents(
             event=config.name,
             seller_name=config.seller_name,
@@ -70,11 +77,16 @@ class Accounts:
             trader=account.trader.name,
             commission=account.trader.commission,
             night=night,
-            corrections_night=self._last_night + 1 if has_corrections else None,
+            corrections_night=self._last_night + 1 if last > self._last_night else None,
             is_event_open=night == WHOLE_EVENT and self._reader.holdings.views.closes.last_night() is None,
             bars=bars,
             payments=_payments_for(account, night),
+            corrections=corrections,
         )
+
+    def _corrections(self, trader: Trader) -> list[AppliedAdjustment]:
+        corrections = (one for one in self._reader.adjustments if one.body.trader_minor)
+        return [AppliedAdjustment.of(one) for one in corrections if self._book.get(one.body.trader) == trader]
 
     def _holder(self, register: DeviceCertificate, night: int) -> str | None:
         """Corrections after the event belong to the trader of the last night."""
@@ -89,7 +101,8 @@ class Accounts:
 
 def _payments_for(account: TraderAccount, night: int) -> tuple[AppliedPayment, ...]:
     with_takings = (bar for bar in account.bars if bar.figures.lines)
-    due = {one: amount_due(total) for one, total in amounts_by_night(with_takings, account.trader.commission).items()}
+    totals = amounts_by_night(with_takings, account.trader.commission, account.corrections)
+    due = {one: amount_due(total) for one, total in totals.items()}
     first_night = account.bars[0].night if account.bars else 1
     shares = apply_payments([payment.amount_minor for payment in account.payments], due or {first_night: 0})
     return tuple(

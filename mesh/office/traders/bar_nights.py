@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -18,12 +18,18 @@ from mesh.entries.sale import LineKind, decode_sale
 from mesh.entries.trader import Commission
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.office.traders.cutoff import unfounded_entries
-from mesh.office.traders.figures import Figures, amount_due, compute_figures, night_amounts
+from mesh.office.traders.figures import AppliedAdjustment, Figures, amount_due, compute_figures, night_amounts
 from mesh.office.traders.statement import BarNight, CloseReference, LogRange
+from mesh.views.night.adjustments import night_adjustments
 from mesh.views.night.completeness import measure_nights
-from mesh.views.night.division import DeviceProgress
+from mesh.views.night.division import DeviceNight, DeviceProgress
 from mesh.views.night.holdings import Holdings
-from mesh.views.night.missing_money import doubted_devices, find_missing_on_wristbands
+from mesh.views.night.missing_money import (
+    doubted_devices,
+    find_missing_before_reissues,
+    find_missing_on_wristbands,
+    unposted_amounts,
+)
 from mesh.views.night.nights import find_nights
 from mesh.views.night.report import DeviceState
 from mesh.views.night.scope import NightIndex
@@ -102,20 +108,41 @@ class BarNightReader:
         wristbands = examine_wristbands(holdings, taps)
         self._unposted = wristbands.unposted
         missing = find_missing_on_wristbands(holdings, taps, wristbands.with_gaps)
+        before_reissues = find_missing_before_reissues(holdings, taps, wristbands.replaced)
+        self._gaps_minor = unposted_amounts(holdings.views, missing, before_reissues)
+        self._doubted = doubted_devices(missing, NightIndex(self.nights))
+        self.adjustments = night_adjustments(holdings.views, self.nights)
+        self._adjusted = defaultdict[tuple[int | None, int], list[AppliedAdjustment]](list)
+        for one in self.adjustments:
+            if one.body.sales_minor or one.body.top_ups_minor:
+                self._adjusted[one.body.serial, one.night].append(AppliedAdjustment.of(one))
         self._progress = {
             (one.part.device.serial, night.night.number): one
-            for night in measure_nights(holdings, self.nights, (), doubted_devices(missing, NightIndex(self.nights)))
+            for night in measure_nights(holdings, self.nights, (), self._doubted)
             for one in night.devices
         }
 
     def read(self, register: DeviceCertificate, holder: Callable[[int], str | None]) -> Iterator[BarNight]:
-        """Yield a register's part of each night that lists it, oldest first. `holder` names its trader in a night."""
+        """Yield a register's part of each night that concerns it, oldest first. `holder` names a night's trader."""
         if self._on_progress is not None:
             self._on_progress(self.registers.index(register), len(self.registers))
         nonces: dict[bytes, int] = {}
-        for night in self.nights:
-            if (progress := self._progress.get((register.serial, night.number))) is not None:
-                yield self._read_night(progress, night.number, nonces, holder)
+        serial, with_gaps = register.serial, self._nights_with_gaps(register.serial)
+        unlisted = DeviceProgress(DeviceNight(register, {}, {}), DeviceState.CLOSED, 0, 0)
+        for night in (night.number for night in self.nights):
+            if (serial, night) in self._progress or self._adjusted[serial, night] or night in with_gaps:
+                bar = self._read_night(self._progress.get((serial, night), unlisted), night, nonces, holder)
+                yield replace(bar, unposted_minor=self._gaps_minor[serial] if night in with_gaps else 0)
+
+    def _nights_with_gaps(self, serial: int) -> list[int]:
+        """Records state no night, so select those that the register's own close does not account for."""
+        if not self._gaps_minor[serial]:
+            return []
+        seen = self._doubted.get(serial, self.nights[-1].number)
+        parts = ((night, one) for night in range(1, seen + 1) if (one := self._progress.get((serial, night))))
+        return [
+            night for night, one in parts if one.missing_entries or one.part.close is None or one.part.close.by_manager
+        ] or [seen]
 
     def _read_night(
         self, progress: DeviceProgress, night: int, nonces: dict[bytes, int], holder: Callable[[int], str | None]
@@ -135,6 +162,7 @@ class BarNightReader:
                 excluded_owed -= self._figures(excerpts[-1:]).owed_minor
         refunded = _refunds_by_night(entries, nonces) if nonces else Counter[int]()
         nonces.update((read_sale(fields[BODY])[1], night) for fields in entries if fields[KIND] == Kind.SALE)
+        adjustments = tuple(self._adjusted[register.serial, night])
         return BarNight(
             bar=self.labels[register.serial],
             serial=str(register.serial),
@@ -143,7 +171,8 @@ class BarNightReader:
             logs=tuple(excerpt.summary() for excerpt in excerpts),
             close=self._find_close(register, night, excerpts),
             is_complete=progress.is_complete,
-            figures=compute_figures(entries),
+            figures=compute_figures(entries, adjustments),
+            adjustments=adjustments,
             untrusted_minor=self._untrusted_amount(excerpts),
             cut_off_entries=cut_off,
             excluded_owed_minor=excluded_owed,

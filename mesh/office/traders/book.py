@@ -14,6 +14,7 @@ from mesh.core.device_name import folded_name, plain_name, same_device_name
 from mesh.core.kinds import Lane, Role
 from mesh.entries.definition import InvalidEntry
 from mesh.entries.trader import (
+    ADJUSTED_STATEMENT,
     ORGANISER,
     RULES_TRADERS,
     TRADER,
@@ -30,7 +31,7 @@ from mesh.remedies import AssignBars, advise
 from mesh.views.night.holdings import Holdings
 
 Record: TypeAlias = Assignment | Payment | IssuedStatement
-_DEFINITIONS: Final = {int(one.kind): one for one in (TRADER, TRADER_PAYMENT, TRADER_STATEMENT)}
+_DEFINITIONS: Final = {int(one.kind): one for one in (TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT)}
 _PAYMENT_ID_CHARS: Final = 8
 
 

@@ -1,14 +1,13 @@
-"""A statement as a printable page and as CSV. Both depend only on the statement's data and on the language."""
+"""A statement as a printable page. It depends only on the statement's data and on the language."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
-from mesh.core.csv_export import NameCell, NumberCell, encode_csv
 from mesh.entries.payment_methods import PAYMENT_LABELS
 from mesh.entries.trader import Amounts
 from mesh.messages import _, join, render
@@ -28,6 +27,9 @@ _ITEM_TITLES: Final = {
     Item.DEPOSITS_RETURNED: _("Deposits returned"),
     Item.TOP_UPS: _("Top-ups"),
     Item.PAYOUTS: _("Payouts"),
+    Item.ADJUSTED_SALES: _("Sales posted by the organiser"),
+    Item.ADJUSTED_TOP_UPS: _("Top-ups posted by the organiser"),
+    Item.ADJUSTED_PAYOUTS: _("Payouts posted by the organiser"),
 }
 _TERM_TITLES: Final = {
     "sales": _("Sales less refunds"),
@@ -40,9 +42,9 @@ _TERM_TITLES: Final = {
     "payouts": _("Payouts made for the organiser"),
     "commission": _("Commission"),
     "commission_vat": _("VAT on commission"),
+    "corrections": _("Corrections, free of commission"),
     "payments": _("Earlier payments"),
 }
-_CSV_HEADER: Final = "statement trader period status section day night bar item vat_rate method gross net vat currency"
 
 
 class Row(NamedTuple):
@@ -78,7 +80,13 @@ def period_title(contents: Contents, night: int) -> str:
 def provisional_reasons(contents: Contents) -> list[str]:
     awaited = list(dict.fromkeys(bar.bar for bar in contents.bars if not bar.is_complete))
     reasons = [_("Not yet closed and settled: {bars}.").format(bars=", ".join(awaited))] if awaited else []
-    return [*reasons, *([_("The event has not ended.")] if contents.is_event_open else [])]
+    return [*reasons, *unposted_notes(contents), *([_("The event has not ended.")] if contents.is_event_open else [])]
+
+
+def unposted_notes(contents: Contents) -> list[str]:
+    unposted = {bar.bar: contents.currency.format(bar.unposted_minor) for bar in contents.bars if bar.unposted_minor}
+    message = _("{bar}: wristbands show at least {amount} in taps that are not posted yet.")
+    return [message.format(bar=bar, amount=amount) for bar, amount in unposted.items()]
 
 
 def bar_notes(contents: Contents) -> Iterator[str]:
@@ -88,7 +96,13 @@ def bar_notes(contents: Contents) -> Iterator[str]:
         if bar.close is not None and bar.close.missing:
             message = _("{bar}: entries that its close names and that have not arrived: {count}.")
             yield message.format(bar=subject, count=bar.close.missing)
-        if bar.is_given_up:
+        if bar.is_given_up and bar.adjustments:
+            message = _(
+                "{bar}: the device was written off or revoked. {amount} in sales was posted for it; others may be missing."
+            )
+            posted_minor = sum(one.sales_minor for one in bar.adjustments)
+            yield message.format(bar=subject, amount=contents.currency.format(posted_minor))
+        elif bar.is_given_up:
             message = _("{bar}: the device was written off or revoked. Any sales that it never synced are missing.")
             yield message.format(bar=subject)
         if bar.inherited_refunds_minor:
@@ -171,6 +185,24 @@ def _lines_table(title: str, lines: Sequence[Line], money: _Money, *, with_total
     return Table(title, header, rows)
 
 
+def adjustments_table(contents: Contents) -> Table:
+    """Return the sums of the adjustments, by night, bar, item and note."""
+    sums = Counter[tuple[int, str, str, str]]()
+    for bar in contents.bars:
+        for one in bar.adjustments:
+            for item, _method, amount_minor in one.takings():
+                sums[bar.night, bar.bar, _ITEM_TITLES[item], one.note] += amount_minor
+    note = _("These takings have no receipts, and so no VAT rate. Top-ups and payouts count as cash.") if sums else ""
+    for one in contents.corrections:
+        sums[one.night, "", _TERM_TITLES["corrections"], one.note] += one.trader_minor
+    rows = [
+        Row([period_title(contents, night), *cells, format_plain_amount(amount_minor, contents.currency)])
+        for (night, *cells), amount_minor in sums.items()
+    ]
+    header = [_("Period"), _("Bar"), "", _("Reason"), contents.currency.code]
+    return Table(_("Adjustments by the organiser"), header, rows, text_columns=4, note=note)
+
+
 def _tables(statement: Statement) -> Iterator[Table]:
     contents = statement.contents
     money = partial(format_plain_amount, currency=contents.currency)
@@ -179,6 +211,7 @@ def _tables(statement: Statement) -> Iterator[Table]:
     sales, others = ([line for line in lines if (line.item in SALES_ITEMS) is wanted] for wanted in (True, False))
     yield _lines_table(_("Sales by VAT rate and payment method"), sales, money, with_total=True)
     yield _lines_table(_("Tips, deposits and top-ups"), others, money, with_total=False)
+    yield adjustments_table(contents)
     payments = [Row([one.day, money(one.amount_minor), money(one.applied_minor)]) for one in contents.payments]
     yield Table(_("Earlier payments"), [_("Date"), _("Paid to the trader"), _("For this period")], payments)
     bars = [
@@ -247,52 +280,3 @@ def render_html(statement: Statement, catalogue: Mapping[str, str], language: st
         ],
     )
     return page.encode()
-
-
-def render_csv(statement: Statement, *, decimal_comma: bool) -> bytes:
-    contents, columns = statement.contents, _CSV_HEADER.split()
-    period = {WHOLE_EVENT: "event", contents.corrections_night: "corrections"}
-    common = {
-        "statement": statement.number,
-        "trader": NameCell(contents.trader),
-        "period": period.get(contents.night, f"night {contents.night}"),
-        "status": "provisional" if contents.is_provisional else "final",
-        "currency": contents.currency.code,
-    }
-    rows = ([(common | row).get(column, "") for column in columns] for row in _csv_rows(statement))
-    return encode_csv([columns, *rows], decimal_comma=decimal_comma)
-
-
-def _csv_rows(statement: Statement) -> Iterable[dict[str, object]]:
-    contents = statement.contents
-    money = partial(format_plain_amount, currency=contents.currency)
-    for bar in contents.bars:
-        night = "corrections" if bar.night == contents.corrections_night else bar.night
-        for line in bar.figures.lines:
-            yield {
-                "section": "takings",
-                "day": bar.day,
-                "night": night,
-                "bar": NameCell(bar.bar),
-                "item": line.item.value,
-                "vat_rate": NumberCell("" if line.rate is None else f"{line.rate / 100:g}"),
-                "method": line.method.name.lower(),
-                "gross": money(line.gross_minor),
-                "net": money(line.gross_minor - line.vat_minor),
-                "vat": money(line.vat_minor),
-            }
-    for payment in contents.payments:
-        yield {"section": "payments", "day": payment.day, "item": "payment", "gross": money(payment.applied_minor)}
-    for key, amount_minor in settlement(contents.amounts).items():
-        yield {"section": "settlement", "item": key, "gross": money(amount_minor)}
-    due = amount_due(contents.amounts)
-    yield {"section": "total", "day": statement.day, "item": "amount_due", "gross": money(due)}
-    if (previous := statement.previous) is not None:
-        earlier = amount_due(previous.amounts)
-        yield {
-            "section": "replaces",
-            "day": previous.day,
-            "item": f"statement {previous.number}",
-            "gross": money(earlier),
-        }
-        yield {"section": "replaces", "item": "difference", "gross": money(due - earlier)}

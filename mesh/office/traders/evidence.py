@@ -17,21 +17,25 @@ from zipfile import ZipFile
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, verify_tip
+from mesh.core.device_name import same_device_name
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.signing import Domain
 from mesh.entries.fields import BODY, KIND
+from mesh.entries.manager_adjustment import MANAGER_ADJUSTMENT, ManagerAdjustment
 from mesh.entries.night import CloseBody, decode_close
 from mesh.entries.night_mark import NightEvent, decode_night_mark
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.errors import PeerError
 from mesh.office.traders.bar_nights import Excerpt, count_missing
-from mesh.office.traders.documents import render_csv, render_html
-from mesh.office.traders.figures import compute_figures
+from mesh.office.traders.documents import render_html
+from mesh.office.traders.figures import AppliedAdjustment, compute_figures
+from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import (
     BadStatement,
     BarNight,
     CloseReference,
+    Contents,
     LogRange,
     Statement,
     decode_statement,
@@ -42,6 +46,7 @@ from mesh.shell.archive.logs import archived_log_ids, log_member, read_log
 from mesh.shell.identity.keys import Identity
 from mesh.shell.system.files import read_file
 from mesh.translations import LANGUAGES, shipped_catalogue
+from mesh.views.night.adjustments import NightAdjustment
 from mesh.views.night.holdings import Holdings
 
 EVIDENCE: Final = ZipType("statement", Domain.TRADER_STATEMENT, "tapmesh traders statement")
@@ -104,6 +109,9 @@ def _claimed_ranges(statement: Statement) -> dict[str, list[tuple[int, int]]]:
         ranges[one.log].append((one.first_seq, one.last_seq))
     for log, seq in {(bar.close.log, bar.close.seq) for bar in bars if bar.close is not None}:
         ranges[log].append((seq - 1, seq))
+    for log, seq in sorted({(one.log, one.seq) for one in statement.contents.adjustments}):
+        spans = ranges[log]
+        spans.append((spans.pop()[0] if spans and spans[-1][1] == seq - 1 else seq, seq))
     return {log: sorted(spans) for log, spans in ranges.items()}
 
 
@@ -120,8 +128,10 @@ def verify_evidence(path: Path, root: VenueRoot) -> VerifiedStatement:
             if documents.csv not in (render_csv(statement, decimal_comma=choice) for choice in (False, True)):
                 raise BadStatement("its CSV file differs from its data")
             logs = _EvidenceLogs(archive, root, _claimed_ranges(statement))
+            _verify_adjustments(statement.contents, logs)
             unexplained = [amount for bar in statement.contents.bars for amount in _verify_bar(bar, logs)]
-            return VerifiedStatement(statement, signer, documents, logs.entries, len(unexplained), sum(unexplained))
+            entries = logs.entries - len(statement.contents.adjustments)
+            return VerifiedStatement(statement, signer, documents, entries, len(unexplained), sum(unexplained))
     except PeerError as error:
         raise BadStatement(f"{path} is not a valid statement: {error}. Ask the organiser for a new copy") from error
 
@@ -192,12 +202,45 @@ class _EvidenceLogs:
                 found.append(batch.front(last - batch.first_seq + 1).tail(first - batch.first_seq))
         return found
 
+    def adjustments(self, log: str) -> Iterator[NightAdjustment]:
+        """Yield the adjustments in a log, each in the night that it names. Only a manager may sign any."""
+        log_id = bytes.fromhex(log)
+        for batch in read_log(self._archive, log_id):
+            for entry_id, (_, _, seq, _, _, kind, data) in zip(batch.ids, batch.fields, strict=True):
+                if kind == Kind.MANAGER_ADJUSTMENT:
+                    body = MANAGER_ADJUSTMENT.read_valid(data, self.geneses[log_id], self.root)
+                    yield NightAdjustment(body.night, log_id, seq, entry_id[:HASH_PREFIX_BYTES], body)
+
+
+def _verify_adjustments(contents: Contents, logs: _EvidenceLogs) -> None:
+    """Check that a manager signed each adjustment for that bar or trader, and that it counts once."""
+    signed = {
+        one.entry_id.hex(): one for log in {one.log for one in contents.adjustments} for one in logs.adjustments(log)
+    }
+
+    def read(claimed: AppliedAdjustment, night: int) -> ManagerAdjustment:
+        entry = signed.get(claimed.id)
+        if entry is None or entry.night < night or AppliedAdjustment.of(entry._replace(night=night)) != claimed:
+            raise BadStatement(f"an adjustment of night {night} differs from its entry")
+        return entry.body
+
+    of_bars = [(read(one, bar.night), bar.serial) for bar in contents.bars for one in bar.adjustments]
+    corrections = [read(one, one.night) for one in contents.corrections]
+    if any(str(body.serial) != serial for body, serial in of_bars):
+        raise BadStatement("it counts an adjustment of another bar")
+    if not all(same_device_name(body.trader, contents.trader) for body in corrections):
+        raise BadStatement("it counts a correction for another trader")
+    for bodies in ([body for body, _ in of_bars], corrections):
+        if len({(body.card, body.reason, body.subject) for body in bodies}) < len(bodies):
+            raise BadStatement("it counts an adjustment twice")
+
 
 def _verify_bar(bar: BarNight, logs: _EvidenceLogs) -> Iterator[int]:
     """Recompute one register's night. Yield the amount of each exclusion that rests on the signer's word."""
     subject = f"{bar.bar} in night {bar.night}"
     excerpts = [_read_excerpt(claimed, bar, logs) for claimed in bar.logs]
-    if compute_figures(fields for excerpt in excerpts for fields in excerpt.posted(logs.root)) != bar.figures:
+    entries = (fields for excerpt in excerpts for fields in excerpt.posted(logs.root))
+    if compute_figures(entries, bar.adjustments) != bar.figures:
         raise BadStatement(f"the takings of {subject} differ from its entries")
     if bar.close is not None:
         missing = count_missing(_read_close(bar.close, bar, logs), bar.night, logs.geneses, excerpts)

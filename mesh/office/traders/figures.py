@@ -6,7 +6,7 @@ The organiser and the trader's verification both compute every amount here.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
@@ -15,6 +15,7 @@ from mesh.core.chain import Fields
 from mesh.entries.catalogue import VAT_RATE_SCALE
 from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.trader import Amounts, Commission
+from mesh.views.night.adjustments import NightAdjustment
 from mesh.views.sales.journal import Journal, post_shifts
 from mesh.views.sales.postings import SalesAccount
 from mesh.views.sales.takings import Takings
@@ -28,15 +29,18 @@ class Item(StrEnum):
     REFUNDS = "refunds"
     CREDITS = "credits_without_receipt"
     UNPOSTED = "taps_not_posted"
+    ADJUSTED_SALES = "adjusted_sales"
     TIPS = "tips"
     DEPOSITS_CHARGED = "deposits_charged"
     DEPOSITS_RETURNED = "deposits_returned"
     TOP_UPS = "top_ups"
     PAYOUTS = "payouts"
+    ADJUSTED_TOP_UPS = "adjusted_top_ups"
+    ADJUSTED_PAYOUTS = "adjusted_payouts"
 
 
-SALES_ITEMS: Final = frozenset({Item.SALES, Item.REFUNDS, Item.CREDITS, Item.UNPOSTED})
-"""The items on which commission is charged. All but the first reduce it."""
+SALES_ITEMS: Final = frozenset({Item.SALES, Item.REFUNDS, Item.CREDITS, Item.UNPOSTED, Item.ADJUSTED_SALES})
+"""The items on which commission is charged."""
 _ITEMS: Final = {
     SalesAccount.GOODS: Item.SALES,
     SalesAccount.UNITEMISED: Item.SALES,
@@ -71,8 +75,36 @@ class Figures:
     """What the ledger owes the bar."""
 
 
-def compute_figures(entries: Iterable[Fields]) -> Figures:
-    """Post the entries of one register in one night.
+@dataclass(frozen=True, slots=True)
+class AppliedAdjustment:
+    """A manager's adjustment, and the position and id prefix of its entry. Ids are hexadecimal."""
+
+    log: str
+    seq: int
+    id: str
+    night: int
+    sales_minor: int
+    top_ups_minor: int
+    trader_minor: int
+    note: str
+
+    @classmethod
+    def of(cls, adjustment: NightAdjustment) -> AppliedAdjustment:
+        night, log_id, seq, entry_id, body = adjustment
+        amounts = body.sales_minor, body.top_ups_minor, body.trader_minor
+        return cls(log_id.hex(), seq, entry_id.hex(), night, *amounts, body.note)
+
+    def takings(self) -> Iterator[tuple[Item, PaymentMethod, int]]:
+        """Yield what it adds to its bar. Wristband records do not say how a top-up was paid, so that counts as cash."""
+        if self.sales_minor:
+            yield Item.ADJUSTED_SALES, PaymentMethod.WRISTBAND, self.sales_minor
+        if self.top_ups_minor:
+            item = Item.ADJUSTED_TOP_UPS if self.top_ups_minor > 0 else Item.ADJUSTED_PAYOUTS
+            yield item, PaymentMethod.CASH, self.top_ups_minor
+
+
+def compute_figures(entries: Iterable[Fields], adjustments: Sequence[AppliedAdjustment] = ()) -> Figures:
+    """Post the entries and adjustments of one register in one night.
 
     No other night is needed, which may be another trader's: the wristband account always equals the posted taps.
     """
@@ -83,8 +115,11 @@ def compute_figures(entries: Iterable[Fields]) -> Figures:
         takings.add(posting, times)
         if (item := _ITEMS.get(posting.account)) is not None:
             totals[item, posting.rate, posting.method].credit(posting, times)
+    for item, method, amount_minor in (part for one in adjustments for part in one.takings()):
+        totals[item, None, method].add(0, amount_minor, None)
+    owed_minor = takings.owed_minor + sum(one.sales_minor for one in adjustments)
     lines = (Line(*key, total.gross_minor, total.vat_minor) for key, total in totals.items())
-    return Figures(sort_lines(line for line in lines if line.gross_minor or line.vat_minor), takings.owed_minor)
+    return Figures(sort_lines(line for line in lines if line.gross_minor or line.vat_minor), owed_minor)
 
 
 def sort_lines(lines: Iterable[Line]) -> tuple[Line, ...]:
@@ -114,8 +149,8 @@ def night_amounts(bars: Sequence[Figures], commission: Commission) -> Amounts:
         deposits_charged=gross(Item.DEPOSITS_CHARGED),
         deposits_returned=-gross(Item.DEPOSITS_RETURNED),
         owed=sum(bar.owed_minor for bar in bars),
-        top_ups=gross(Item.TOP_UPS),
-        payouts=-gross(Item.PAYOUTS),
+        top_ups=gross(Item.TOP_UPS, Item.ADJUSTED_TOP_UPS),
+        payouts=-gross(Item.PAYOUTS, Item.ADJUSTED_PAYOUTS),
         commission=fee,
         commission_vat=percentage(fee, commission.vat_rate),
     )
@@ -153,6 +188,7 @@ def settlement(amounts: Amounts) -> dict[str, int]:
         "payouts": amounts.payouts,
         "commission": -amounts.commission,
         "commission_vat": -amounts.commission_vat,
+        "corrections": amounts.corrections,
         "payments": -amounts.paid,
     }
 

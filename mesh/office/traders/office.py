@@ -23,9 +23,10 @@ from mesh.office.state import OfficeState
 from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Record, Trader, TraderBook
-from mesh.office.traders.documents import render_csv, render_html
+from mesh.office.traders.documents import render_html
 from mesh.office.traders.drafts import Refused
 from mesh.office.traders.evidence import Documents, write_evidence
+from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
 from mesh.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
 from mesh.shell.devices.device import Device, require_edit_quota
@@ -36,7 +37,7 @@ from mesh.views.config.document import VenueConfig
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.scope import NightChoice, select_night
 
-_KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT, IssuedStatement: Kind.TRADER_STATEMENT}
+_KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT}
 _WRITE_AGAIN: Final = "Repeat the command with another directory to get the same statements"
 _Result = TypeVar("_Result")
 
@@ -85,7 +86,7 @@ class TraderOffice:
 
     async def sign(self, records: Iterable[Record]) -> None:
         """Append the records in one transaction."""
-        if drafts := [EntryDraft(Lane.CONTROL, _KINDS[type(record)], record.encode()) for record in records]:
+        if drafts := [EntryDraft(Lane.CONTROL, _kind(record), record.encode()) for record in records]:
             require_edit_quota(self.manager.usage(Lane.CONTROL))
             await self.manager.with_pen(lambda writer: writer.append_all(drafts))
             self.has_signed = True
@@ -94,6 +95,7 @@ class TraderOffice:
         self, traders: Sequence[Trader], night: NightChoice | None, on_progress: Callable[[int, int], None]
     ) -> list[Issue]:
         """Record a statement for each of these traders, or by default for all, whose contents have changed."""
+        self._require_adjustments()
         reader = BarNightReader(self.sales, local_day, on_progress)
         number = WHOLE_EVENT if night is None else select_night(reader.nights, night).number
         accounts = Accounts(reader, self.book, {trader.name for trader in traders or self.book.traders()})
@@ -102,13 +104,23 @@ class TraderOffice:
         for account in accounts.traders:
             contents = accounts.contents(account, self.config, number)
             issued = self.book.statements(account.trader, number)
-            if traders or contents.bars or contents.payments or issued:
+            if traders or contents.bars or contents.payments or contents.corrections or issued:
                 if is_new := not issued or issued[-1].digest != contents.digest:
                     records.append(self._record(contents, next(numbers), day, issued[-1] if issued else None))
                     issued.append(records[-1])
                 issues.append(Issue(self._statement(issued, contents), is_new))
         await self.sign(records)
         return issues
+
+    def _require_adjustments(self) -> None:
+        """A source that is older than the office's adjustments would silently undo them."""
+        cards = self.manager.views.cards
+        log_ids = cards.log_ids()
+        if any(self.sales.held_seq(log_ids[one.log]) < one.seq for one in cards.adjustments()):
+            raise Refused(
+                f"{self.sales.certificate.name} lacks adjustments that this office has, so no statement was issued. "
+                "Sync first, or use a newer source"
+            )
 
     def _record(self, contents: Contents, number: int, day: date, previous: IssuedStatement | None) -> IssuedStatement:
         money_logs = (log_id for log_id, genesis in self.sales.geneses.items() if genesis.lane is Lane.MONEY)
@@ -147,6 +159,10 @@ class TraderOffice:
             problem = f"statement {statement.number} cannot be written to {directory}: {error.strerror}. "
             retry = option(_WRITE_AGAIN, "Correct that, then issue the statements again")
             raise StorageError(advise(problem, retry)) from error
+
+
+def _kind(record: Record) -> Kind:
+    return record.kind if isinstance(record, IssuedStatement) else _KINDS[type(record)]
 
 
 def _move_files(files: Sequence[Path], directory: Path) -> None:

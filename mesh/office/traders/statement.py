@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, is_dataclass
 from enum import Enum
@@ -15,10 +15,12 @@ from typing import Any, Final, get_args, get_origin, get_type_hints
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, Currency, is_currency_code
 from mesh.entries.trader import Amounts, Commission
 from mesh.errors import PeerError
-from mesh.office.traders.figures import Figures, night_amounts, sum_amounts
+from mesh.office.traders.figures import AppliedAdjustment, Figures, night_amounts, sum_amounts
 
 WHOLE_EVENT: Final = 0
 """The night of a statement for the whole event."""
+_OPTIONAL_KEYS: Final = frozenset({"adjustments", "unposted_minor", "corrections"})
+"""These are left out while empty, so that such a statement has the same bytes and digest in every release."""
 _hints: Final = cache(get_type_hints)
 
 
@@ -72,6 +74,10 @@ class BarNight:
     """True if the register was written off or revoked, so that the night no longer waits for its entries."""
     inherited_refunds_minor: int
     """The goods and tips that it refunded from sales which it had made for another trader, or for the organiser."""
+    adjustments: tuple[AppliedAdjustment, ...] = ()
+    """Their sales and top-ups are included in `figures`."""
+    unposted_minor: int = 0
+    """The register's taps that only wristbands show. Each night in which it may have made them has the whole amount."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,14 +106,20 @@ class Contents:
     """True for a statement of the whole event before a manager has ended it."""
     bars: tuple[BarNight, ...]
     payments: tuple[AppliedPayment, ...]
+    corrections: tuple[AppliedAdjustment, ...] = ()
+    """The adjustments that name the trader. Only their `trader_minor` counts here."""
+
+    @property
+    def adjustments(self) -> set[AppliedAdjustment]:
+        return {*self.corrections, *(one for bar in self.bars for one in bar.adjustments)}
 
     @property
     def is_provisional(self) -> bool:
-        return self.is_event_open or not all(bar.is_complete for bar in self.bars)
+        return self.is_event_open or not all(bar.is_complete and not bar.unposted_minor for bar in self.bars)
 
     @property
     def amounts(self) -> Amounts:
-        total = sum_amounts(amounts_by_night(self.bars, self.commission).values())
+        total = sum_amounts(amounts_by_night(self.bars, self.commission, self.corrections).values())
         return total._replace(paid=sum(payment.applied_minor for payment in self.payments))
 
     @property
@@ -138,11 +150,18 @@ class Statement:
         )
 
 
-def amounts_by_night(bars: Iterable[BarNight], commission: Commission) -> dict[int, Amounts]:
-    nights = defaultdict[int, list[Figures]](list)
+def amounts_by_night(
+    bars: Iterable[BarNight], commission: Commission, corrections: Iterable[AppliedAdjustment] = ()
+) -> dict[int, Amounts]:
+    nights, corrected = defaultdict[int, list[Figures]](list), Counter[int]()
     for bar in bars:
         nights[bar.night].append(bar.figures)
-    return {night: night_amounts(nights[night], commission) for night in sorted(nights)}
+    for correction in corrections:
+        corrected[correction.night] += correction.trader_minor
+    return {
+        night: night_amounts(nights[night], commission)._replace(corrections=corrected[night])
+        for night in sorted({*nights, *corrected})
+    }
 
 
 def encode_statement(statement: Statement) -> bytes:
@@ -150,7 +169,12 @@ def encode_statement(statement: Statement) -> bytes:
 
 
 def _encode(value: Statement | Contents) -> bytes:
-    return (json.dumps(asdict(value), ensure_ascii=False, indent=1) + "\n").encode()
+    return (json.dumps(asdict(value, dict_factory=_stored_fields), ensure_ascii=False, indent=1) + "\n").encode()
+
+
+def _stored_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    kept = ((key, value) for key, value in fields if value or key not in _OPTIONAL_KEYS)
+    return {key: value.stored() if isinstance(value, Amounts) else value for key, value in kept}
 
 
 def decode_statement(data: bytes) -> Statement:
@@ -171,10 +195,12 @@ def _load(hint: Any, value: Any) -> Any:
         return None if value is None else _load(next(one for one in get_args(hint) if one is not NoneType), value)
     if get_origin(hint) is tuple and type(value) is list:
         return tuple(_load(get_args(hint)[0], item) for item in value)
-    if hint is Amounts and type(value) is list and len(value) == len(Amounts._fields):
+    if hint is Amounts and type(value) is list and len(Amounts._fields) - len(value) in {0, 1}:
         return Amounts(*(_load(int, item) for item in value))
-    if isinstance(hint, type) and is_dataclass(hint) and type(value) is dict and value.keys() == _hints(hint).keys():
-        return hint(**{name: _load(member, value[name]) for name, member in _hints(hint).items()})
+    if isinstance(hint, type) and is_dataclass(hint) and type(value) is dict:
+        members = _hints(hint)
+        if members.keys() - _OPTIONAL_KEYS <= value.keys() <= members.keys():
+            return hint(**{name: _load(members[name], item) for name, item in value.items()})
     if isinstance(hint, type) and issubclass(hint, Enum):
         return hint(value)
     if type(value) is hint and (hint is not str or value.isprintable()):

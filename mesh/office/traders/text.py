@@ -14,7 +14,15 @@ from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.office.traders.accounts import Accounts, TraderAccount
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, TraderBook, payment_id
-from mesh.office.traders.documents import bar_notes, format_rate, period_title, provisional_reasons, settlement_table
+from mesh.office.traders.documents import (
+    adjustments_table,
+    bar_notes,
+    format_rate,
+    period_title,
+    provisional_reasons,
+    settlement_table,
+    unposted_notes,
+)
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
@@ -79,7 +87,7 @@ class Overview:
         self._rows: list[tuple[TraderAccount, Contents]] = [
             (account, accounts.contents(account, config))
             for account in accounts.traders
-            if self._bars(account.trader) or account.payments or book.statements(account.trader)
+            if self._bars(account.trader) or account.payments or account.corrections or book.statements(account.trader)
         ]
         self._own_minor = sum(bar.figures.owed_minor for bar in accounts.own_bars)
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
@@ -145,18 +153,21 @@ class Overview:
         )
 
     def _due_lines(self) -> Iterator[str]:
+        extra = ["corrections"] if any(contents.corrections for _, contents in self._rows) else []
+
         def cells(amounts: Amounts) -> Iterator[str]:
             terms = settlement(amounts)
             pairs = ("deposits_charged", "deposits_returned"), ("top_ups", "payouts"), ("commission", "commission_vat")
-            sums = (terms[first] + terms[second] for first, second in pairs)
+            sums = [terms[first] + terms[second] for first, second in pairs] + [terms[key] for key in extra]
             return map(self._money, (amounts.owed, *sums, terms["payments"], amount_due(amounts)))
 
         rows = [
             (contents.trader, *cells(contents.amounts), "provisional" if contents.is_provisional else "final")
             for _, contents in self._rows
         ]
-        header = ("Trader", "Owed to its bars", "Deposits", "Top-ups", "Commission", "Payments", "Due", "Status")
-        yield from format_table([header, *rows, ("Total", *cells(self._total))], "<>>>>>><")
+        titles = ("Owed to its bars", "Deposits", "Top-ups", "Commission", *map(str.title, extra), "Payments", "Due")
+        table = [("Trader", *titles, "Status"), *rows, ("Total", *cells(self._total))]
+        yield from format_table(table, f"<{'>' * len(titles)}<")
         yield "Note: Commission includes its VAT. If the amount due is negative, the trader owes the organiser."
 
     def _trader_lines(self, account: TraderAccount) -> list[str]:
@@ -184,7 +195,7 @@ class Overview:
                 f"replaced a device of {trader}, assign it again."
             )
         for _, contents in self._rows:
-            yield from (f"Warning: {note}" for note in bar_notes(contents))
+            yield from (f"Warning: {note}" for note in (*unposted_notes(contents), *bar_notes(contents)))
         numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
         for number in sorted(number for number, uses in numbers.items() if uses > 1):
             yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
@@ -240,6 +251,7 @@ def verification_fields(verified: VerifiedStatement, files: Sequence[str]) -> di
         **statement_fields(verified.statement),
         "signer": verified.signer.name,
         "entries": verified.entries,
+        "adjustments": len(verified.statement.contents.adjustments),
         "documents": list(files),
         "is_page_reproduced": verified.is_page_reproduced,
         "not_closed": [{"device": bar.bar, "night": bar.night} for bar in bars if bar.close is None],
@@ -272,6 +284,9 @@ def verification_lines(verified: VerifiedStatement, files: Sequence[str]) -> Ite
     ]
     if not verified.is_page_reproduced:
         stated.append("The HTML page, which differs from the one that this version prints. Rely on the figures above.")
+    if adjustments := len(contents.adjustments):
+        proven.append(f"A manager signed {format_count(adjustments, 'adjustment')} for you or your bars.")
+        stated.append("That these adjustments are right and still in effect, and that there are no others.")
     if unclosed:
         stated.append(f"That no entry is missing for these bars, which have no valid close: {', '.join(unclosed)}.")
     if verified.unexplained:
@@ -287,6 +302,7 @@ def verification_lines(verified: VerifiedStatement, files: Sequence[str]) -> Ite
             *bar_notes(contents),
         ],
         [*format_table([table.header, *(row.cells for row in table.rows)], "<>"), *filter(None, [table.note])],
+        format_section("Adjustments", format_table((row.cells for row in adjustments_table(contents).rows), "<<<<>")),
         format_section("Verified", proven),
         format_section("On the signer's word", stated),
         [

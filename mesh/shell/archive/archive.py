@@ -25,7 +25,7 @@ from mesh.shell.system.files import require_absent
 from mesh.views.night.assemble import night_report
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.presence import LiveStatus
-from mesh.views.night.report import NightReport, Severity
+from mesh.views.night.report import AdjustedTotals, NightReport, Severity
 from mesh.views.night.scope import NoSuchNight
 
 SIGNING_ROLES: Final = frozenset({Role.GATEWAY, Role.MANAGER, Role.SETTLEMENT})
@@ -236,6 +236,8 @@ def _compare_reports(stated: dict[str, Any], computed: dict[str, Any]) -> None:
         key for key, facts in _COMPARED_KEYS.items() if _select(stated.get(key), facts) != _select(computed[key], facts)
     ]
     different += _compare_cases(stated, computed)
+    if stated.get("adjusted", asdict(AdjustedTotals())) != computed["adjusted"]:
+        different.append("adjusted")
     if different:
         raise BadArchive(
             f"its report differs from its entries in: {', '.join(different)}. Recomputed result: {computed['verdict']}"

@@ -130,6 +130,7 @@ class NightReporter:
             totals=money.totals,
             scope=scope_kind(nights[number - 1]) if night_only else ScopeKind.EVENT,
             nights=money.nights,
+            adjusted=money.adjusted,
         )
 
 

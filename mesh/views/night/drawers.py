@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Lane
+from mesh.views.night.adjustments import NightAdjustment
+from mesh.views.night.division import Night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import MoneyLog
 from mesh.views.night.report import Drawer, Problem, Severity
@@ -53,6 +56,25 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
             expected_minor, used_in = found_minor, set() if z else used_in | nights
     if used_in:
         yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)
+
+
+def adjust_drawers(
+    shifts: Sequence[DrawerShift], adjustments: Iterable[NightAdjustment], nights: Sequence[Night]
+) -> list[DrawerShift]:
+    """Add adjusted top-ups to the open shifts, as cash. A register that closed the night itself keeps its counts."""
+    adjusted = list(shifts)
+    open_at = {one.drawer.serial: at for at, one in enumerate(shifts) if one.drawer.z is None}
+    for night, *_, body in adjustments:
+        part = nights[night - 1].part_of(body.serial) if body.serial and body.top_ups_minor else None
+        if part is None or (part.close is not None and not part.close.by_manager):
+            continue
+        if (at := open_at.setdefault(serial := str(body.serial), len(adjusted))) == len(adjusted):
+            counts = [one.drawer.counted_minor or 0 for one in shifts if one.drawer.serial == serial]
+            adjusted.append(DrawerShift(Drawer(part.device.name, serial, [0, *counts][-1], None, None, None), set()))
+        drawer, used_in = adjusted[at]
+        expected_minor = drawer.expected_minor + body.top_ups_minor
+        adjusted[at] = DrawerShift(replace(drawer, expected_minor=expected_minor), used_in | {night})
+    return adjusted
 
 
 def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:

@@ -6,7 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from mesh.remedies import ListCases, advise
+from mesh.entries.rules import RULES_ADJUSTMENTS
+from mesh.remedies import ListCases, SettleMissingTaps, advise
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.remedies import at_office
 from mesh.views.night.report import Case, Loss, Problem, Severity
@@ -35,6 +36,12 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.UNFINISHED_TAP: "Start that reader and tap the wristband again. Until then, nothing is posted.",
     LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",
 }
+_SETTLE_WHEN: Final[Mapping[LossReason, str]] = {
+    LossReason.MISSING_ENTRIES: " If a till is lost, write it off, or ",
+    LossReason.REVOKED_DEVICE: " Otherwise, ",
+    LossReason.UNTRUSTED_LOG: " Then, ",
+}
+"""How the remedy of each reason for suspense continues in an event with adjustments."""
 _HEADINGS: Final[Mapping[str, str]] = {
     LossAccount.LOSS: "is lost",
     LossAccount.SUSPENSE: "is in suspense",
@@ -53,8 +60,8 @@ def list_losses(holdings: Holdings, of_wristbands: Iterable[AttributedLoss]) -> 
 
 
 def _item(account: LossAccount, reason: LossReason, amount_minor: int, card: bytes, names: Iterable[str]) -> Loss:
-    wristband, device = wristband_number(card), " and ".join(sorted(set(names))) or None
-    place = f"Wristband {wristband}" if device is None else f"Wristband {wristband} at {device}"
+    wristband, device = wristband_number(card) if card else None, " and ".join(sorted(set(names))) or None
+    place = " at ".join(filter(None, (wristband and f"Wristband {wristband}", device)))
     return Loss(account.value, reason.value, f"{place}: {REASON_TEXTS[reason]}.", amount_minor, wristband, device)
 
 
@@ -92,7 +99,7 @@ def shorten_losses(losses: Iterable[Loss]) -> Iterator[Loss]:
             yield Loss(rest[0].account, reason.value, text, _total(rest), None, _only_device(rest))
 
 
-def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wording) -> Iterator[Problem]:
+def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wording, rules: int) -> Iterator[Problem]:
     """Yield one problem for each reason. Credits, and the losses of resolved cases, need no action."""
     resolved = {case.wristband for case in cases} - {case.wristband for case in cases if case.resolution is None}
     undecided = (loss for loss in losses if loss.account != LossAccount.LOSS or loss.wristband not in resolved)
@@ -106,7 +113,10 @@ def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wordin
             subject = device or f"{len(group):,} items"
             detail = f"{len(group):,} times{f' at {device}' if device else ''}: {REASON_TEXTS[reason]}."
         text = f"{wording.money(amount_minor)} {_HEADINGS[first.account]}. {detail}"
-        yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, _REMEDIES[reason], amount_minor)
+        remedy = _REMEDIES[reason]
+        if rules >= RULES_ADJUSTMENTS and reason in _SETTLE_WHEN:
+            remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))
+        yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
 
 
 def _total(losses: Iterable[Loss]) -> int:

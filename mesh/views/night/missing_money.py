@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from mesh.entries.end import UnfinishedTap
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.registers import MoneyLog
@@ -85,9 +86,9 @@ def find_missing_on_wristbands(
     return missing
 
 
-def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: list[bytes]) -> Counter[str]:
-    """Return the amounts that only the reissues of these wristbands show, by the name of the last writer."""
-    amounts, unfinished = Counter[str](), _unfinished_amounts(holdings.views)
+def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: list[bytes]) -> Counter[int]:
+    """Return the amounts that only the reissues of these wristbands show, by the serial of the last writer."""
+    amounts, unfinished = Counter[int](), _unfinished_amounts(holdings.views)
     for card in cards:
         gaps = find_gaps(reader.source.cards, card, reader.source.witnesses(card))
         # The gap that ends at a record which a tap read may include any earlier write.
@@ -97,8 +98,19 @@ def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: l
             if gap.record.seq > read_seq and len(gap.witness.writers) == 1:
                 (writer,), (is_single, debits_minor, credits_minor) = gap.witness.writers, _amounts(gap)
                 if not is_single or (writer.serial, card, debits_minor + credits_minor) not in unfinished:
-                    amounts[writer.name] += debits_minor + credits_minor
+                    amounts[writer.serial] += debits_minor + credits_minor
     return amounts
+
+
+def unposted_amounts(
+    views: DeviceViews, missing: Mapping[int | None, MissingMoney], before_reissues: Counter[int]
+) -> Counter[int]:
+    """Return all that wristbands show and an adjustment can post, by the serial of the last writer."""
+    amounts = before_reissues.copy()
+    for serial, one in missing.items():
+        if serial is not None:
+            amounts[serial] += one.debits_minor + one.credits_minor + one.shared_debits_minor + one.shared_credits_minor
+    return +amounts if views.money_rules() >= RULES_ADJUSTMENTS else Counter()
 
 
 def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightIndex) -> dict[int, int]:

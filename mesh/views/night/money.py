@@ -7,13 +7,15 @@ losses depend on a wristband's whole history, so they are always those of the ev
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.core.kinds import SELLING, Role
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.remedies import SettleMissingTaps, advise
+from mesh.views.night.adjustments import adjusted_takings, night_adjustments, sum_adjustments
 from mesh.views.night.division import Night
-from mesh.views.night.drawers import drawer_problems, drawer_shifts, drawers_of_night
+from mesh.views.night.drawers import adjust_drawers, drawer_problems, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.losses import list_losses, loss_problems, shorten_losses
 from mesh.views.night.missing_money import (
@@ -21,10 +23,12 @@ from mesh.views.night.missing_money import (
     doubted_devices,
     find_missing_before_reissues,
     find_missing_money,
+    unposted_amounts,
 )
 from mesh.views.night.registers import LogTotals, read_registers
-from mesh.views.night.remedies import LOAD_REVOKED
+from mesh.views.night.remedies import LOAD_REVOKED, at_office
 from mesh.views.night.report import (
+    AdjustedTotals,
     Case,
     DeviceMoney,
     Drawer,
@@ -39,7 +43,7 @@ from mesh.views.night.scope import NightIndex
 from mesh.views.night.wording import Wording
 from mesh.views.night.wristbands import TapReader, examine_wristbands
 from mesh.views.sales.running_totals import Totals, add_up
-from mesh.views.wristbands.losses import LossAccount, LossReason
+from mesh.views.wristbands.losses import TOP_UP_REASONS, LossAccount
 from mesh.views.wristbands.risk import assess_event
 
 
@@ -55,6 +59,7 @@ class MoneySection:
     doubted: Mapping[int, int]
     """The newest night in which evidence of a device's missing entries turned up, by serial."""
     nights: tuple[NightFigures, ...]
+    adjusted: AdjustedTotals
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +84,11 @@ class EventMoney:
         missing = find_missing_money(holdings, reader, self._wristbands.with_gaps, logs)
         self._before_reissues = find_missing_before_reissues(holdings, reader, self._wristbands.replaced)
         stored = [part for log in logs.values() for part in log.nights]
+        self._adjustments = night_adjustments(holdings.views, nights)
+        stored += adjusted_takings(holdings, self._adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
-        self._shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
+        shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
+        self._shifts = adjust_drawers(shifts, self._adjustments, nights)
         self._losses = list_losses(holdings, self._wristbands.losses)
 
     def section(self, number: int, *, night_only: bool = False) -> MoneySection:
@@ -90,6 +98,8 @@ class EventMoney:
         drawers = drawers_of_night(self._shifts, number)
         closed = {str(part.device.serial) for part in self._nights[number - 1].devices if part.close is not None}
         places = _places(holdings, amounts, wristbands.balance_minor)
+        doubted = doubted_devices(event.missing, self._index)
+        unposted = dict(self._unposted_problems(doubted))
         return MoneySection(
             devices=_money_by_device(holdings, amounts),
             places=places,
@@ -102,12 +112,32 @@ class EventMoney:
             losses=tuple(shorten_losses(self._losses)),
             problems=(
                 *drawer_problems(drawers, closed, wording),
-                *loss_problems(self._losses, self._cases, wording),
-                *_unattributed_problems(holdings, event.missing, self._before_reissues, wording),
+                *loss_problems(self._losses, self._cases, wording, holdings.views.money_rules()),
+                *unposted.values(),
+                *_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording),
             ),
-            doubted=doubted_devices(event.missing, self._index),
+            doubted=doubted,
             nights=tuple(_night_figures(night, event.stored) for night in self._nights),
+            adjusted=sum_adjustments(self._adjustments, number if night_only else None),
         )
+
+    def _unposted_problems(self, doubted: Mapping[int, int]) -> Iterator[tuple[int, Problem]]:
+        """Yield the serial and the problem of each device with missing taps that nobody waits for."""
+        views = self._holdings.views
+        amounts = unposted_amounts(views, self._amounts.missing, self._before_reissues)
+        written_off = {
+            part.device.serial
+            for night in self._nights
+            for part in night.devices
+            if part.write_off and night.number >= min(part.current_night, doubted.get(part.device.serial, 0))
+        }
+        for device in views.devices.all():
+            if (amount := amounts[device.serial]) and (
+                device.serial in written_off or device.serial in views.trust.revocations
+            ):
+                text = f"Wristbands show at least {self._wording.money(amount)} in unposted taps of {device.name}."
+                remedy = advise("If its entries are lost, ", at_office(SettleMissingTaps()))
+                yield device.serial, Problem("unposted_taps", Severity.WARNING, device.name, text, remedy, amount)
 
 
 def _restrict(amounts: _Amounts, index: NightIndex, number: int) -> _Amounts:
@@ -184,7 +214,7 @@ def _totals(stored: Totals, places: MoneyPlaces, losses: Sequence[Loss], cases: 
     balances_minor = Counter[str]()
     for loss in losses:
         balances_minor[loss.account] += loss.amount_minor
-    credited_minor = sum(loss.amount_minor for loss in losses if loss.reason == LossReason.MISSING_TOP_UP)
+    credited_minor = sum(loss.amount_minor for loss in losses if loss.reason in TOP_UP_REASONS)
     return EventTotals(
         *assess_event((case.at_risk_minor for case in cases), balances_minor, credited_minor),
         credited_top_ups_minor=credited_minor,
@@ -206,11 +236,16 @@ def _unsettled_missing_sales(holdings: Holdings, missing: Mapping[int | None, Mi
 
 
 def _unattributed_problems(
-    holdings: Holdings, missing: Mapping[int | None, MissingMoney], before_reissues: Counter[str], wording: Wording
+    holdings: Holdings,
+    missing: Mapping[int | None, MissingMoney],
+    before_reissues: Counter[int],
+    given_up: Container[int],
+    wording: Wording,
 ) -> Iterator[Problem]:
     """Yield one problem for the taps that no device's `missing_minor` includes, unless the ledger may have them."""
-    amounts = before_reissues.copy()
-    for device in holdings.views.devices.all():
+    amounts = Counter[str]()
+    for device in (one for one in holdings.views.devices.all() if one.serial not in given_up):
+        amounts[device.name] += before_reissues[device.serial]
         if (found := missing.get(device.serial)) is not None and not found.settled_minor:
             amounts[device.name] += found.shared_debits_minor + found.shared_credits_minor
     if names := [name for name, amount in amounts.most_common() if amount]:

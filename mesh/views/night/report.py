@@ -191,13 +191,24 @@ class EventTotals:
     lost_minor: int = 0
     suspense_minor: int = 0
     credited_top_ups_minor: int = 0
-    """The managers' credits for top-ups whose entries are lost or untrusted."""
+    """The managers' credits for top-ups whose entries are lost or untrusted, less the top-ups that they rejected."""
     other_sales_minor: int = 0
     """Sales less refunds by cash, card and voucher."""
     missing_sales_minor: int = 0
     """The sales in `MoneyPlaces` whose entries are not stored, so that its balances still include them."""
     bank_payouts_minor: int = 0
     donations_minor: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class AdjustedTotals:
+    """The sums of managers' adjustments. The first two are limited to the report's scope, and in `MoneyPlaces` too."""
+
+    sales_minor: int = 0
+    top_ups_minor: int = 0
+    paid_by_hand_minor: int = 0
+    expired_minor: int = 0
+    traders_minor: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,6 +353,7 @@ class NightReport:
     scope: ScopeKind = ScopeKind.EVENT
     nights: tuple[NightFigures, ...] = ()
     """Every night of the event, whatever the scope."""
+    adjusted: AdjustedTotals = AdjustedTotals()
 
     def sales_places(self) -> dict[str, int]:
         """Return the sales less refunds, by how far their entries have come."""
@@ -353,10 +365,21 @@ class NightReport:
             "in the ledger": money.in_ledger_minor,
         }
 
+    def adjusted_takings(self) -> dict[str, int]:
+        """Return the parts of the sales and top-ups that managers have posted, if any."""
+        amounts = {"sales": self.adjusted.sales_minor, "top-ups less payouts, as cash": self.adjusted.top_ups_minor}
+        return {label: amount_minor for label, amount_minor in amounts.items() if amount_minor}
+
     def money_places(self) -> dict[str, int]:
         """Return where the money is, with each amount in one place. For the event, `money_sources` has the same sum."""
         on_wristbands_minor = max(0, self.money.on_wristbands_minor - self.totals.missing_sales_minor)
-        payouts = {"bank payouts": self.totals.bank_payouts_minor, "donations": self.totals.donations_minor}
+        payouts = {
+            "bank payouts": self.totals.bank_payouts_minor,
+            "donations": self.totals.donations_minor,
+            "paid by hand": self.adjusted.paid_by_hand_minor,
+            "expired": self.adjusted.expired_minor,
+            "corrections for traders": self.adjusted.traders_minor,
+        }
         paid_out = {place: amount_minor for place, amount_minor in payouts.items() if amount_minor}
         return {"on wristbands": on_wristbands_minor, **self.sales_places(), **paid_out}
 

@@ -68,7 +68,7 @@ def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, i
                 with_gaps.append(card)
         else:
             others.append(card)
-    others += (card for card in paid_out if card not in state.packed)
+    others += (card for card in sorted({*paid_out, *state.claims}) if card not in state.packed)
     return WristbandOverview(plain_minor, with_gaps, others)
 
 

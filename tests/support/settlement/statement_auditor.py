@@ -1,7 +1,8 @@
 """An independent audit of traders' statements, from docs/spec/statement.md. It imports no product code.
 
 The product starts from what the ledger owes the bars. This starts from what a trader has earned, and subtracts the
-money that is already in its hands. The ledger's independent audit supplies the authentic entries and the posted taps.
+money that is already in its hands. The ledger's independent audit supplies the authentic entries, the posted taps
+and the adjustments in effect.
 """
 
 from collections import Counter, defaultdict
@@ -16,14 +17,14 @@ TAP, SALE, NIGHT_MARK, TRADER, TRADER_PAYMENT = 16, 23, 42, 50, 51
 GOODS, TIP = 0, 3
 WRISTBAND, CARD, CASH, VOUCHER = 0, 1, 2, 3
 WRISTBAND_ID = slice(1, 9)
-EVENT_ENDED, EVENT_RESUMED = 4, 5
+BEGINNINGS, EVENT_ENDED, EVENT_RESUMED = {1, 2, 3}, 4, 5
 TAP_EFFECTS = {0: ("held", 1), 1: ("held", 1), 2: ("sales", 1), 3: ("sales", -1), 4: ("sales", -1), 5: ("held", -1)}
 
 
 def audit_traders(root_pem, entries, withheld=()):
     """Return by trader the event's `due`, `commission` with its VAT, and `paid`; and each night's `earned`."""
     root_key = AUDITOR.parse_root(root_pem)
-    posted = AUDITOR.audit(root_pem, entries, withheld=withheld).posted_taps
+    ledger = AUDITOR.audit(root_pem, entries, withheld=withheld)
     logs = AUDITOR.read_logs(root_key, entries)
     for entry in withheld:
         logs[entry.log].entries.append(entry)
@@ -38,7 +39,20 @@ def audit_traders(root_pem, entries, withheld=()):
     last_night = max(ends, default=1000)
     cut_off = {one.id for log in logs.values() if log.device.serial in revoked for one in log.entries} - trusted
     takings = defaultdict(Counter)
-    for serial, night, sums in _read_money_logs(logs, posted, cut_off):
+    parts, names = (
+        list(_read_money_logs(logs, ledger.posted_taps, cut_off)),
+        {x[1].casefold(): x[1] for x in assignments},
+    )
+    every_mark = [
+        cbor2.loads(one.body) for one, _ in AUDITOR.select_entries(logs, CONTROL, NIGHT_MARK) if one.id in trusted
+    ]
+    begun = [last_night] if ends else [night for event, night in every_mark if event in BEGINNINGS]
+    newest = min(max([1, *begun, *(night for _, night, sums in parts if sums)]), last_night + 1)
+    for one in (one for own in ledger.adjustments.values() for one in own):
+        parts.append((one.serial, min(one.night, newest), {"sales": one.sales, "held": one.top_ups}))
+        if one.due and one.trader.casefold() in names:
+            takings[names[one.trader.casefold()], min(one.night, newest)]["corrections"] += one.due
+    for serial, night, sums in parts:
         holders = [
             name
             for _, name, _, _, _, first, last, serials in assignments
@@ -51,7 +65,7 @@ def audit_traders(root_pem, entries, withheld=()):
         rate, vat_rate, is_on_net = terms[name]
         commission = _percent(sums["sales"] - is_on_net * sums["vat"], rate)
         commission += _percent(commission, vat_rate)
-        earned = sums["sales"] + sums["tips"] - sums["held"] - commission
+        earned = sums["sales"] + sums["tips"] + sums["corrections"] - sums["held"] - commission
         results[name].update({"due": earned, "commission": commission, ("earned", night): earned})
     payments = set(map(tuple, records(TRADER_PAYMENT)))
     for name, day, amount, repeat, _ in payments:

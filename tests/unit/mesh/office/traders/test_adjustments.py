@@ -1,0 +1,196 @@
+"""Managers' adjustments in statements, night reports and archives. `due` also consults the ledger and the audit."""
+
+import csv
+import json
+from dataclasses import replace
+from pathlib import Path
+from zipfile import ZipFile
+
+import pytest
+
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.night_mark import NightEvent
+from mesh.office.traders.evidence import EVIDENCE
+from mesh.office.traders.figures import compute_figures
+from mesh.office.traders.spreadsheet import render_csv
+from mesh.office.traders.statement import decode_statement, encode_statement
+from mesh.shell.archive.container import create_signed_zip
+from mesh.shell.service.night import open_holdings
+from mesh.views.night.assemble import night_report
+from mesh.views.night.wristbands import TapReader
+from mesh.views.wristbands.gap_search import find_gaps
+from tests.support.devices.replicas import store_logs
+from tests.support.night.closing import tapmesh
+from tests.support.settlement.trader_event import BEER, FRIES, Stall, TraderEvent
+
+
+def event_with_dead_bar(directory, **options):
+    """Anna's bar sells for 6.50 and tops up 2.00, and none of its entries arrive. The till reads both records."""
+    event = TraderEvent(directory, "A", **options)
+    (event.dead,) = event.bars
+    event.late.add(event.dead)
+    event.run("assign", "Anna", "Bar A", "--commission", "10")
+    event.dead.order(event.guest, BEER)
+    event.till.order(event.guest, FRIES)
+    event.guest.top_up(event.dead.log, 200)
+    event.till.order(event.guest, FRIES)
+    event.till.close()
+    event.write_off(event.dead, without=event.dead.logs)
+    event.archive(1)
+    event.mark(NightEvent.EVENT_ENDED, 1)
+    return event
+
+
+@pytest.fixture
+def event(tmp_path):
+    return event_with_dead_bar(tmp_path)
+
+
+def adjust(event, reason=Reason.CORRECTION, subject=bytes(16), **fields):
+    event.office.append(Kind.MANAGER_ADJUSTMENT, ManagerAdjustment(reason=reason, subject=subject, **fields).encode())
+
+
+def fill_gaps(event):
+    event.upload()
+    with open_holdings(event.ledger) as holdings:
+        source, card = TapReader(holdings).source, event.guest.card
+        sale, top_up = find_gaps(source.cards, card, source.witnesses(card))
+    for gap, amounts in (sale, {"sales_minor": 650}), (top_up, {"top_ups_minor": 200}):
+        parties = {"card": card, "wristband_minor": gap.change_minor, "serial": event.dead.serial}
+        adjust(event, Reason.MISSING_TAPS, gap.record.hash, gap=gap.extent, **parties, **amounts)
+
+
+def report_of(event):
+    event.upload()
+    with open_holdings(event.ledger) as holdings:
+        report = night_report(holdings, event.clock_ms)
+    assert sum(report.money_places().values()) == sum(report.money_sources().values())
+    return report
+
+
+def document(issued, suffix):
+    return Path(issued["evidence"]).with_suffix(suffix).read_text("utf-8-sig")
+
+
+@pytest.mark.full
+def test_dead_bars_taps_are_paid_once_even_if_it_returns(event):
+    early = event.issue()["Anna"]
+    assert early["provisional"] and "at least EUR 8.50 in taps that are not posted" in document(early, ".html")
+    fill_gaps(event)
+    assert event.due() == {"Anna": 650 - 65 - 200}
+    final = event.issue()["Anna"]
+    assert (final["provisional"], final["due_minor"]) == (False, 385)
+    rows = csv.DictReader(document(final, ".csv").splitlines())
+    takings = [(row["item"], row["vat_rate"], row["method"], row["gross"]) for row in rows if row["bar"]]
+    assert takings == [("adjusted_sales", "", "wristband", "6.50"), ("adjusted_top_ups", "", "cash", "2.00")]
+    assert "A manager signed 2 adjustments" in event.verify(final["evidence"])
+
+    event.run("pay", "Anna", "3.85")
+    event.dead.close()
+    event.late.clear()
+    assert event.due() == {"Anna": 0}
+    page = document(event.issue()["Anna"], ".html")
+    assert "Corrected statement 3" in page and "posted by the organiser" not in page
+    assert report_of(event).nights[0].sales_minor == 650 + 870
+
+
+def test_earlier_rules_have_no_remedy_to_wait_for(tmp_path):
+    event = event_with_dead_bar(tmp_path, rules=4)
+    fill_gaps(event)
+    issued = event.issue()["Anna"]
+    assert (issued["provisional"], issued["due_minor"]) == (False, 0)
+    with ZipFile(issued["evidence"]) as archive:
+        data = archive.read("statement.json").decode() + document(issued, ".csv")
+    assert not any(key in data for key in ('"corrections"', ",corrections,", "adjustments", "unposted"))
+    assert "unposted_taps" not in {problem.code for problem in report_of(event).problems}
+
+
+def test_night_report_and_archive_include_every_kind_of_adjustment(event, tmp_path):
+    (problem,) = (one for one in report_of(event).problems if one.code == "unposted_taps")
+    assert problem.amount_minor == 850 and "adjust missing-taps" in problem.remedy
+    fill_gaps(event)
+    adjust(event, Reason.PAID_BY_HAND, card=event.guest.card, wristband_minor=-18_000)
+    adjust(event, Reason.EXPIRY, card=event.guest.card, wristband_minor=-680)
+    adjust(event, trader="Anna", trader_minor=300)
+    report = report_of(event)
+    places = {"in the ledger": 1520, "paid by hand": 18_000, "expired": 680, "corrections for traders": 300}
+    assert {place: minor for place, minor in report.money_places().items() if minor} == places
+    assert (report.is_complete, report.totals.lost_minor, report.nights[0].top_ups_minor) == (True, 300, 20_200)
+    assert {one.device: one.expected_minor for one in report.drawers} == {"Till": 20_000, "Bar A": 200}
+    assert {one.code for one in report.problems}.isdisjoint({"unposted_taps", "missing_taps"})
+
+    tapmesh("night", "close", event.ledger, "--out", archive := tmp_path / "night.zip")
+    with ZipFile(archive) as members:
+        assert b"Top-ups less payouts, as cash" in members.read("report.txt")
+    verified = json.loads(tapmesh("traders", "list", archive, "--root", event.root, "--json"))
+    assert verified["total"]["due_minor"] == 685
+
+    adjust(event, number=2)
+    store_logs(event.home / "manager", event.office)
+    older = ("--venue", event.home, "--from", event.ledger, "--no-mdns", "--out", event.out)
+    assert "lacks adjustments" in tapmesh("traders", "statement", *older, code=2)
+
+
+def test_untrusted_taps_are_a_problem_until_a_manager_settles_them(tmp_path):
+    event = TraderEvent(tmp_path, "A")
+    event.guest.tap(event.bars[0].log, Operation.SALE, 500)
+    event.office.append(Kind.REVOCATION, event.venue.revocation(event.bars[0].device))
+    (problem,) = (one for one in report_of(event).problems if one.code.startswith("suspense"))
+    assert "adjust missing-taps" in problem.remedy
+    with open_holdings(event.ledger) as holdings:
+        (tap,) = holdings.views.cards.account(event.guest.card).uncounted
+    adjust(event, Reason.UNTRUSTED_TAP, tap.written, card=event.guest.card)
+    totals = report_of(event).totals
+    assert (totals.suspense_minor, totals.lost_minor) == (0, 500)
+
+
+def test_correction_is_free_of_commission_and_can_be_withdrawn(event):
+    adjust(event, trader="ANNA", trader_minor=1000, night=7, note="=<b>Power cut")
+    adjust(event, subject=b"organiser's sale", sales_minor=70)
+    assert event.due() == {"Anna": 1000}
+    first = event.issue("--night", "1")["Anna"]
+    assert "=&lt;b&gt;Power cut" in document(first, ".html") and ",=" not in document(first, ".csv")
+    assert "Power cut" in event.verify(first["evidence"])
+    adjust(event, number=2)
+    verified = " ".join(event.verify(event.issue("--night", "1")["Anna"]["evidence"]).split())
+    assert "Corrections, free of commission 10.00 -10.00 0.00" in verified
+
+
+def test_adjustment_goes_to_the_trader_of_its_night_even_if_the_archive_omits_the_bar(tmp_path):
+    event = TraderEvent(tmp_path, "")
+    event.archive(1)
+    event.till.next_night()
+    bar = Stall(event, "Bar A")
+    event.run("assign", "Anna", "Bar A", "--night", "1")
+    event.run("assign", "Ben", "Bar A", "--from-night", "2")
+    adjust(event, serial=bar.serial, sales_minor=100)
+    adjust(event, subject=bytes([1] * 16), serial=bar.serial, top_ups_minor=-30, night=2)
+    assert event.due() == {"Anna": 100, "Ben": 30}
+    assert [one.sales_minor for one in report_of(event).nights] == [100, 0]
+    with ZipFile(event.issue()["Anna"]["evidence"]) as archive:
+        assert sum(archive.read(name).count(b"\n") for name in archive.namelist() if name.startswith("logs")) == 2
+
+
+def test_verification_compares_adjustments_with_their_entries(event, tmp_path):
+    fill_gaps(event)
+    with ZipFile(event.issue()["Anna"]["evidence"]) as archive:
+        members = {name: archive.read(name) for name in archive.namelist()}
+    statement, signer = decode_statement(members["statement.json"]), event.office.device
+    (bar,) = statement.contents.bars
+    sale, top_up = bar.adjustments
+    for error, adjustments, serial in (
+        ("differs from its entry", (replace(sale, sales_minor=1), top_up), bar.serial),
+        ("an adjustment twice", (sale, top_up, top_up), bar.serial),
+        ("of another bar", (sale, top_up), "1"),
+    ):
+        bars = (replace(bar, adjustments=adjustments, figures=compute_figures((), adjustments), serial=serial),)
+        changed = replace(statement, contents=replace(statement.contents, bars=bars))
+        members["statement.json"] = encode_statement(changed)
+        members["statement.csv"] = render_csv(changed, decimal_comma=False)
+        with create_signed_zip(
+            path := tmp_path / f"{len(error)}.zip", signer.certificate, signer.sign, EVIDENCE
+        ) as archive:
+            for name, data in members.items():
+                archive.writestr(name, data)
+        assert error in event.verify(path, code=3)
