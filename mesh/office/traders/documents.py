@@ -98,7 +98,8 @@ def bar_notes(contents: Contents) -> Iterator[str]:
             yield message.format(bar=subject, count=bar.close.missing)
         if bar.is_given_up and bar.adjustments:
             message = _(
-                "{bar}: the device was written off or revoked. {amount} in sales was posted for it; others may be missing."
+                "{bar}: the device was written off or revoked. "
+                "{amount} in sales was posted for it; others may be missing."
             )
             posted_minor = sum(one.sales_minor for one in bar.adjustments)
             yield message.format(bar=subject, amount=contents.currency.format(posted_minor))

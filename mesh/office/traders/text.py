@@ -28,6 +28,7 @@ from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
 from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
+from mesh.remedies import SettleMissingTaps, advise
 from mesh.shell.system.output import Json
 from mesh.views.night.holdings import Holdings
 from mesh.views.register.sales import format_plain_amount
@@ -242,7 +243,12 @@ def issue_lines(issues: Sequence[Issue]) -> Iterator[str]:
 
 
 def issue_warnings(issues: Sequence[Issue]) -> list[str]:
-    return [f"Warning: {note}" for issue in issues for note in bar_notes(issue.statement.contents)]
+    warnings = [f"Warning: {note}" for issue in issues for note in bar_notes(issue.statement.contents)]
+    if any(bar.is_given_up and bar.unposted_minor for issue in issues for bar in issue.statement.contents.bars):
+        warnings.append(
+            advise("Warning: wristbands show taps of a lost device. To include them, ", SettleMissingTaps())
+        )
+    return warnings
 
 
 def verification_fields(verified: VerifiedStatement, files: Sequence[str]) -> dict[str, Json]:

@@ -1,14 +1,13 @@
 """Managers' adjustments in statements, night reports and archives. `due` also consults the ledger and the audit."""
 
 import csv
-import json
 from dataclasses import replace
 from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
 
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.night_mark import NightEvent
 from mesh.office.traders.evidence import EVIDENCE
@@ -123,10 +122,13 @@ def test_night_report_and_archive_include_every_kind_of_adjustment(event, tmp_pa
     tapmesh("night", "close", event.ledger, "--out", archive := tmp_path / "night.zip")
     with ZipFile(archive) as members:
         assert b"Top-ups less payouts, as cash" in members.read("report.txt")
-    verified = json.loads(tapmesh("traders", "list", archive, "--root", event.root, "--json"))
-    assert verified["total"]["due_minor"] == 685
+    listed = " ".join(tapmesh("traders", "list", archive, "--root", event.root).split())
+    assert "Anna 6.50 0.00 -2.00 -0.65 3.00 0.00 6.85 final" in listed
 
-    adjust(event, number=2)
+
+def test_source_without_the_offices_adjustment_is_refused(event):
+    event.office = event.open(event.office.device, Lane.CONTROL, [])
+    adjust(event, trader="Anna", trader_minor=300)
     store_logs(event.home / "manager", event.office)
     older = ("--venue", event.home, "--from", event.ledger, "--no-mdns", "--out", event.out)
     assert "lacks adjustments" in tapmesh("traders", "statement", *older, code=2)

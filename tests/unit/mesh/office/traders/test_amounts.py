@@ -204,7 +204,7 @@ def test_statement_waits_for_a_sale_that_a_wristband_shows_and_says_when_it_was_
     assert event.issue("--night", 1)["Anna"]["provisional"]
     event.write_off(a, 1)
     issued = event.issue("--night", 1)["Anna"]
-    assert (issued["provisional"], issued["due_minor"]) == (False, 650)
+    assert (issued["provisional"], issued["due_minor"]) == (True, 650), "until a manager posts that sale"
     assert "Any sales that it never synced are missing" in Path(issued["evidence"]).with_suffix(".html").read_text(
         "utf-8"
     )
