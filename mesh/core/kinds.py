@@ -112,6 +112,8 @@ class Kind(IntEnum):
     """The number and totals of a statement that a manager issued to a trader; control lane."""
     MANAGER_ADJUSTMENT = 54
     """A manager's transfer between a wristband, a bar or trader, and the venue, with its reason; control lane."""
+    SIGHTING = 55
+    """A wristband record that a till read and could not explain; control lane."""
     DEVICE_RETURN = 58
     """A manager's statement that a revoked device is back in safe hands, or its withdrawal; control lane."""
     ADJUSTED_STATEMENT = 62

@@ -41,6 +41,7 @@ from mesh.entries.reissue_override import REISSUE_OVERRIDE
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
 from mesh.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
+from mesh.entries.sighting import SIGHTING
 from mesh.entries.staff import STAFF
 from mesh.entries.stock import STOCK
 from mesh.entries.supplement import SUPPLEMENT
@@ -57,6 +58,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     APPROVAL_RELEASE,
     NIGHT_MARK,
     SIGN_OFF,
+    SIGHTING,
     DEVICE_RETURN,
     CHIP_KEY,
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),

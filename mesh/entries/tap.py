@@ -17,13 +17,13 @@ def _show(tap: TapBody) -> dict[str, DisplayValue]:
         "tap": tap.tap_id.hex(),
         "operation": tap.operation.name,
         "amount_minor": tap.amount_minor,
-        "read": _show_record(tap.witness) if tap.witness else None,
-        "written": _show_record(tap.written),
+        "read": show_record(tap.witness) if tap.witness else None,
+        "written": show_record(tap.written),
         "document": tap.document.hex(),
     }
 
 
-def _show_record(data: bytes) -> dict[str, DisplayValue]:
+def show_record(data: bytes) -> dict[str, DisplayValue]:
     record = decode_record(data[:RECORD_BYTES])
     return {
         "card": record.card.hex(),

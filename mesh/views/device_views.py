@@ -265,6 +265,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
     **{kind: partial(_fold_manager_claim, kind) for kind in MANAGER_CLAIM_KINDS},
     **{kind: partial(_fold_payout, kind) for kind in PAYOUT_KINDS},
+    Kind.SIGHTING: lambda views, entry: views.cards.fold_sighting(*entry.with_roles),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
 }
 _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS

@@ -37,5 +37,5 @@ def wristband_gaps(
 def all_gaps(views: DeviceViews, read_entry: ReadEntry) -> list[HistoryGap]:
     """Return the open gaps of all wristbands, ordered by wristband id."""
     overview = scan_wristbands(views.tables, views.trust, {})
-    cards = sorted({*overview.plain_with_gaps, *overview.others})
+    cards = sorted({*overview.plain_with_gaps, *overview.others, *views.cards.sightings.cards()})
     return [gap for card in cards for gap in wristband_gaps(views, card, read_entry)]

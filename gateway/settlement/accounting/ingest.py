@@ -42,7 +42,7 @@ from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.entries.bank_payout import PAYOUT_KINDS
 from mesh.entries.fields import TIME_MS
-from mesh.entries.rules import RULES_BANK_PAYOUTS
+from mesh.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
 from mesh.entries.tap_body import AbortBody, decode_abort
 from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.errors import PeerError
@@ -51,6 +51,7 @@ from mesh.replication.frontier import TooManyBranches, TooManyLogs
 from mesh.views.wristbands.account import ReimbursementClaim
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, signed_adjustments
 from mesh.views.wristbands.payouts import EntryPosition, PayoutsView
+from mesh.views.wristbands.sightings import SightingsView
 
 # These quarantine reasons are stored in ledgers and compared by audits, so their wording must not change.
 TOO_MANY_CHECKS: Final = f"its log asked more than {CHECKS_PER_LOG_MAX} questions; this one is not answered"
@@ -100,9 +101,28 @@ class LedgerIngest:
             lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
             lambda: logs.rules_version() >= RULES_BANK_PAYOUTS,
         )
+        self._sightings: SightingsView | None = None
         self._load_decisions()
         self._releases = list(checks.stored_releases())
         """Releases of approvals that the next upload applies, each with the number of its log."""
+
+    @property
+    def sightings(self) -> SightingsView:
+        """The records that tills have logged. They post nothing, so they are loaded only when first needed."""
+        if self._sightings is None:
+            logs = self._logs
+            view = SightingsView(
+                Tables(),
+                lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
+                lambda: logs.rules_version() >= RULES_ADJUSTMENTS,
+            )
+            for log, entry in logs.sighting_entries():
+                for seen in classify_entries(
+                    log, [(entry.seq, entry.id, entry.kind, entry.body)], self._root
+                ).sightings:
+                    view.add(*seen)
+            self._sightings = view
+        return self._sightings
 
     def _load_decisions(self) -> None:
         """Read the managers' decisions and payouts, and have the next upload recompute the decided wristbands.
@@ -265,6 +285,8 @@ class LedgerIngest:
             self._invalidate_aborted(log, abort)
         for wristband, claim in contents.claims:
             self._add_claim(wristband, claim)
+        for seen in contents.sightings if self._sightings is not None else ():
+            self.sightings.add(*seen)
         for seq, entry_id, kind, body in contents.payouts:
             time_ms = batch.fields[seq - batch.first_seq][TIME_MS]
             self.dirty.update(self._add_payout(log, seq, entry_id, kind, body, time_ms=time_ms))

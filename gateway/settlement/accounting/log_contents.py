@@ -18,6 +18,7 @@ from mesh.core.revocation import RevocationStatement
 from mesh.entries.approval_release import APPROVAL_RELEASE
 from mesh.entries.bank_payout import PAYOUT_KINDS
 from mesh.entries.definition import InvalidEntry
+from mesh.entries.sighting import SIGHTING
 from mesh.entries.table import DEFINITIONS
 from mesh.entries.tap_body import AbortBody, decode_taps
 from mesh.entries.tap_validation import TapRejection, ValidTap, read_tap, validate_taps
@@ -27,6 +28,7 @@ from mesh.errors import PeerError
 from mesh.views.lists.stock import StockMovement, stock_movements
 from mesh.views.wristbands.account import ReimbursementClaim
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, decision_claim
+from mesh.views.wristbands.payouts import EntryPosition
 
 _LEDGER_KINDS: Final = frozenset(
     {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE, *MANAGER_KINDS}
@@ -46,6 +48,7 @@ class LogContents:
     claims: list[tuple[bytes, ReimbursementClaim]] = field(default_factory=list)
     payouts: list[tuple[int, bytes, int, bytes]] = field(default_factory=list)
     """(seq, id, kind, body). Not decoded yet."""
+    sightings: list[tuple[bytes, EntryPosition]] = field(default_factory=list)
     quarantined: list[tuple[int, bytes, str]] = field(default_factory=list)
     revocations: list[RevocationStatement] = field(default_factory=list)
     forks: list[ForkProof] = field(default_factory=list)
@@ -85,6 +88,10 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
         elif kind == Kind.APPROVAL_RELEASE:
             with suppress(InvalidEntry):
                 contents.releases.append(APPROVAL_RELEASE.read_valid(body, log.genesis, root))
+        elif kind == Kind.SIGHTING:
+            with suppress(InvalidEntry):
+                position = EntryPosition(log.number, seq, entry_id[:HASH_PREFIX_BYTES])
+                contents.sightings.append((SIGHTING.read_valid(body, log.genesis, root), position))
         elif kind == Kind.CHECK_ANSWER:
             with suppress(PeerError):
                 contents.check_responses.append((decode_check_response(body), body))

@@ -18,6 +18,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Entry, Position, decode_entry
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.rules import RULES_INITIAL
@@ -143,6 +144,13 @@ class LedgerLogs:
         logs = [
             log for log in self.by_id.values() if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles
         ]
+        return self._entries(logs, kinds)
+
+    def sighting_entries(self) -> Iterator[tuple[LedgerLog, Entry]]:
+        logs = (log for log in self.by_id.values() if log.lane is Lane.CONTROL and Role.TILL in log.certificate.roles)
+        return self._entries([log for log in logs if not is_acknowledgement_log(log.genesis)], {Kind.SIGHTING})
+
+    def _entries(self, logs: Collection[LedgerLog], kinds: Collection[int]) -> Iterator[tuple[LedgerLog, Entry]]:
         self._rows.prefetch_entries((log.number, 0, ENTRY_SEQ_MAX) for log in logs)
         for log in logs:
             for _, data in self._rows.entries(log.number):

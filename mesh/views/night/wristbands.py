@@ -31,7 +31,7 @@ class WristbandFindings:
     balance_minor: int
     """The sum of the positive balances, which the venue owes to its guests."""
     with_gaps: list[bytes]
-    """The wristbands with a tap that read a record which no stored tap wrote."""
+    """The wristbands from which a tap or a till read a record that no stored tap wrote."""
     bank_payouts_minor: int
     donations_minor: int
     replaced: list[bytes] = field(default_factory=list)
@@ -93,4 +93,7 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
         for loss in explain_losses(account, in_suspense, reader.is_revoked, has_gaps=is_waiting):
             devices = tuple(holdings.geneses[log_ids[log]].certificate for log in loss.logs)
             findings.losses.append(AttributedLoss(card, loss, devices))
+    findings.with_gaps += sorted(
+        set(filter(views.cards.seen_records, views.cards.sightings.cards())) - {*findings.with_gaps}
+    )
     return findings

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable, KeysView
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -19,10 +20,11 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
-from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
+from mesh.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
+from mesh.entries.sighting import decode_sighting
 from mesh.entries.tap_validation import TapRejection
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import decode_record, is_parent, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash
 from mesh.errors import PeerError
 from mesh.replication.trust import TrustView
 from mesh.views.wristbands.account import ConflictBranches, SignedAdjustment, WristbandAccount
@@ -36,6 +38,7 @@ from mesh.views.wristbands.packed_transactions import PACKED, canonical_form
 from mesh.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import find_duplicate_reissues, find_predecessors, paid_before_reissue_minor
 from mesh.views.wristbands.risk import assess_at_reader
+from mesh.views.wristbands.sightings import SightingsView
 from mesh.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.views.wristbands.state import POSITION, WristbandState
 from mesh.views.wristbands.uncorroborated import uncorroborated_revoked_taps
@@ -76,6 +79,9 @@ class WristbandsView:
         self._ingest = WristbandIngest(self._state, self._logs.by_number, None if sharing is None else sharing.one)
         self.payouts = PayoutsView(
             tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_BANK_PAYOUTS
+        )
+        self.sightings = SightingsView(
+            tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_ADJUSTMENTS
         )
         self._pool = sharing
         self._account_cache: tuple[tuple[bytes, int, int, int], bytes, WristbandAccount] | None = None
@@ -135,6 +141,13 @@ class WristbandsView:
             self.payouts.add(kind, body, position, time_ms)
             self._state.adjustments += 1
 
+    def fold_sighting(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
+        """Add a SIGHTING of an opened control log. Ignore it if malformed or not a till's."""
+        if Role.TILL in roles:
+            position = EntryPosition(self._logs.numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
+            with suppress(PeerError):
+                self.sightings.add(decode_sighting(body), position)
+
     def _newly_conflicted(self, cards: Iterable[bytes]) -> list[bytes]:
         return [card for card in dict.fromkeys(cards) if self._note_new_conflicts(card)]
 
@@ -191,6 +204,19 @@ class WristbandsView:
         """Return the records that trusted entries wrote to a wristband, including those of aborted taps."""
         taps = self.taps(card)
         return {written for txn, written in taps if txn.operation != MOVED_AWAY and not self._logs.is_untrusted(txn)}
+
+    def seen_records(self, card: bytes) -> list[bytes]:
+        """Return the records that tills have logged, with their signatures or MACs, if no trusted entry wrote them."""
+        seen = self.sightings.records(card)
+        written = self.trusted_records(card) if seen else ()
+        return [sealed for sealed in seen if sealed[:RECORD_BYTES] not in written]
+
+    def was_read(self, card: bytes, digest: bytes) -> bool:
+        """Return True if a valid tap or a till has read the record with this hash, or one that directly follows it."""
+        stored, counted = self._state.packed.get(card) or b"", self.account(card).counted
+        read = [(txn.consumed, _read_records(stored, txn).parent) for txn in counted]
+        read += [(record_hash(one), decode_record(one[:RECORD_BYTES]).parent) for one in self.sightings.records(card)]
+        return any(digest.startswith(record) or is_parent(parent, digest) for record, parent in read)
 
     def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
         """Return the ids of the old wristbands that a well-formed reissue, valid or not, moved onto this one."""
