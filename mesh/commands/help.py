@@ -19,6 +19,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "staff": "Publish the list of cashiers.",
         "stock": "Record deliveries to bars.",
         "cases": "Find a wristband; inspect and resolve double spends.",
+        "adjust": "Post missing taps, correct amounts, expire balances.",
         "traders": "Assign bars to traders, record payments, issue statements.",
         "payouts": "Pay guests' remaining balances to their bank accounts.",
         "plan": "Estimate clone detection and settlement delays for a site.",
@@ -57,6 +58,12 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
 
 
 EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
+    "adjust": (
+        "tapmesh adjust missing-taps 'Bar B' --decide sales-only --venue ./event",
+        "tapmesh adjust paid 3f9a-77c2 12.50 --note 'bank transfer' --venue ./event",
+        "tapmesh adjust correct 40 --to 'trader:Crêpes Marie' --note 'power cut' --venue ./event",
+        "tapmesh adjust expire --dry-run --venue ./event",
+    ),
     "bench": ("tapmesh bench sync --entries 20000 --logs 10",),
     "board": ("sudo tapmesh board setup 6APD5-JFDCC-90NR6-D7GJ1-358BN --kiosk", "sudo tapmesh board retire"),
     "cases": (

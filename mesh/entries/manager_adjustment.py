@@ -10,7 +10,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -85,6 +85,13 @@ class ManagerAdjustment:
     @property
     def venue_cost_minor(self) -> int:
         return self.wristband_minor + self.sales_minor + self.trader_minor - self.top_ups_minor
+
+    @property
+    def posts_taps(self) -> bool:
+        return self.reason in {Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP}
+
+    def cancelled(self) -> ManagerAdjustment:
+        return replace(self, wristband_minor=0, sales_minor=0, top_ups_minor=0, trader_minor=0)
 
     def covers(self, record: bytes, seq: int) -> bool:
         """Return True if the record with this hash prefix and write counter belongs to the gap that this fills."""

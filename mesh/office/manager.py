@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
 import trio
 
-from mesh.shell.devices.device import Device, open_device
+from mesh.core.kinds import Kind, Lane
+from mesh.device.own_logs import EntryDraft
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
+from mesh.shell.devices.device import Device, open_device, require_edit_quota
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.service.night import open_holdings
+from mesh.shell.storage.own_logs import LogWriter
+from mesh.shell.system.garbage_collector import collect_closed_devices
+from mesh.views.night.holdings import Holdings
 
 _Result = TypeVar("_Result")
 
@@ -27,4 +35,34 @@ def as_manager(venue: Path, action: Callable[[Device], Awaitable[_Result]]) -> _
         async with open_manager(venue) as manager:
             return await action(manager)
 
+    collect_closed_devices()
     return trio.run(run)
+
+
+def manager_holdings(venue: Path) -> AbstractContextManager[Holdings]:
+    """Read the manager's logs, with all money folded. Blocks."""
+    collect_closed_devices()
+    return open_holdings(venue / MANAGER_DIRECTORY)
+
+
+async def append_entries(manager: Device, entries: Sequence[tuple[Kind, bytes]]) -> None:
+    """Sign any number of control entries in order. A crash may leave only the first of them."""
+    if any(kind in {Kind.BANK_PAYOUT, Kind.MANAGER_ADJUSTMENT} for kind, _ in entries):
+        require_edit_quota(manager.usage(Lane.CONTROL))
+    for batch in _batches(EntryDraft(Lane.CONTROL, kind, body) for kind, body in entries):
+        await manager.with_pen(partial(LogWriter.append_all, drafts=batch))
+    await manager.checkpoints.wait_until_saved()
+
+
+def _batches(drafts: Iterable[EntryDraft]) -> Iterator[list[EntryDraft]]:
+    """Split drafts into commits that fit one batch, with room for the log's genesis."""
+    batch, size_bytes = list[EntryDraft](), 0
+    for draft in drafts:
+        entry_bytes = len(draft.body) + ENTRY_BYTES_MAX - ENTRY_BODY_BYTES_MAX
+        if len(batch) == BATCH_ENTRIES_MAX - 1 or size_bytes + entry_bytes > BATCH_BYTES_MAX - ENTRY_BYTES_MAX:
+            yield batch
+            batch, size_bytes = [], 0
+        batch.append(draft)
+        size_bytes += entry_bytes
+    if batch:
+        yield batch

@@ -22,6 +22,7 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.night.completeness import measure_nights
 from mesh.views.night.division import OPEN_STATES, DeviceProgress, Night
 from mesh.views.night.nights import current_night, find_nights, opened_night
+from mesh.views.night.remedies import Remedies
 from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
 
 
@@ -32,6 +33,7 @@ class BadSignOff(LocalError):
 @dataclass(frozen=True, slots=True)
 class SignedOff:
     device: DeviceCertificate
+    label: str
     decision: SignOff
     is_new: bool
     missing_entries: int
@@ -97,8 +99,9 @@ async def sign_off(
     signed = [entry.body for entry in views.closes.sign_offs()]
     await _commit(manager, (entry for one in decisions if one not in signed for entry in sign_off_entries(one)))
     missing = {key: one.missing_entries for key, one in _measure(manager).items() if one.is_lacking}
+    label = Remedies(views.devices.all()).label
     return [
-        SignedOff(device, one, one not in signed, missing.get((one.night, one.serial), 0))
+        SignedOff(device, label(device), one, one not in signed, missing.get((one.night, one.serial), 0))
         for device, one in zip(devices, decisions, strict=True)
     ]
 

@@ -55,10 +55,13 @@ class UnpostedTaps:
 
     def decide(self, verdict: Verdict | None) -> ManagerAdjustment | None:
         """Return the adjustment to sign, if any. The verdict applies only in doubt."""
-        if self.doubt is None or verdict is Verdict.ACCEPT:
+        if self.doubt is None:
             return self.draft
-        if verdict is None:
-            return None
+        return None if verdict is None else self.under(verdict)
+
+    def under(self, verdict: Verdict) -> ManagerAdjustment:
+        if verdict is Verdict.ACCEPT:
+            return self.draft
         change_minor = self.purchases_minor if verdict is Verdict.SALES_ONLY else 0
         return replace(
             self.draft,

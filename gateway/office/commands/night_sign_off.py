@@ -2,40 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
-from gateway.office.commands.publish import fetch_entries, network_options, report_publication, sync_with_devices
+from gateway.office.commands.adjust import preview_options, review_plan
+from gateway.office.commands.publish import (
+    decide_and_publish,
+    network_options,
+)
+from gateway.office.text.adjustments import signed_text
 from gateway.office.text.office_warnings import name_lines
 from mesh.commands.options import venue_option
-from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.unpublished import office_command
 from mesh.entries.night_mark import SignOffType
+from mesh.office.adjustments.missing_taps import sign_off_and_post
 from mesh.office.manager import as_manager
 from mesh.office.revoke import resolve_devices
-from mesh.office.sign_off import SignedOff, check_reason, end_event, resume_event, sign_off
-from mesh.shell.devices.device import Device
+from mesh.office.sign_off import SignedOff, check_reason, end_event, resume_event
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.views.night.remedies import Remedies
 
 _NAMES: Final = click.argument("name", metavar="NAME...", nargs=-1, required=True)
 _REASON: Final = click.option("--reason", default="", help="Reason to record in the report and the archive.")
 _NIGHT: Final = click.IntRange(1)
-_NOT_FETCHED: Final = (
-    "WARNING: no device was reached. The office may not have the latest sales, and this decision covers only those "
-    "that it has. Repeat this command on the devices' network."
-)
-
-
-@dataclass(frozen=True, slots=True)
-class _Outcome:
-    lines: Sequence[str]
-    is_new: bool
 
 
 @click.command("write-off")
@@ -44,15 +37,24 @@ class _Outcome:
 @_REASON
 @click.option("--night", type=_NIGHT, help="Only for this night, e.g. for an unused reader [default: permanently].")
 @click.option("--tonight", is_flag=True, help="Only for the first night that is waiting for the device.")
+@preview_options
 @network_options
 def write_off(
-    name: tuple[str, ...], venue: Path, reason: str, night: int | None, *, tonight: bool, **network: Any
+    name: tuple[str, ...],
+    venue: Path,
+    reason: str,
+    night: int | None,
+    *,
+    tonight: bool,
+    dry_run: bool,
+    yes: bool,
+    **network: Any,
 ) -> None:
     """Stop waiting for devices that are lost or unused.
 
-    NAME is a device's name or fingerprint. No money moves: the sales that have arrived count, and so do any that still
-    arrive. If a device turns out to have sold more, the night waits again. If someone else may have the device, also
-    run 'tapmesh venue revoke'.
+    NAME is a device's name or fingerprint. Taps that only wristbands show are previewed and posted. Sales that still
+    arrive replace those adjustments, and the night then waits again. If someone else may have the device, first run
+    'tapmesh venue revoke'.
 
     \b
     Examples:
@@ -64,7 +66,9 @@ def write_off(
     sign_off_type = SignOffType.WRITTEN_OFF if tonight or night else SignOffType.LOST
     with exit_on_error():
         check_reason(reason)
-        _decide(venue, network, partial(_sign_off, venue, name, sign_off_type, night, reason))
+        decide_and_publish(
+            venue, network, partial(_sign_off, venue, name, sign_off_type, night, reason, dry_run=dry_run, yes=yes)
+        )
 
 
 @click.command("close-for")
@@ -85,7 +89,7 @@ def close_for(name: tuple[str, ...], venue: Path, night: int, reason: str, **net
     """
     with exit_on_error():
         check_reason(reason)
-        _decide(venue, network, partial(_sign_off, venue, name, SignOffType.CLOSED, night, reason))
+        decide_and_publish(venue, network, partial(_sign_off, venue, name, SignOffType.CLOSED, night, reason))
 
 
 @click.command("end-event")
@@ -104,33 +108,31 @@ def end_event_command(venue: Path, night: int | None, *, undo: bool, **network: 
       tapmesh night end-event --night 2 --venue ./event
     """
     with exit_on_error():
-        _decide(venue, network, partial(_resume, night) if undo else partial(_end, venue, night))
+        decide_and_publish(venue, network, partial(_resume if undo else _end, venue, night))
 
 
-def _decide(venue: Path, network: dict[str, Any], decide: Callable[[Device], Awaitable[_Outcome]]) -> None:
-    """Fetch the newest entries, sign a decision, and publish it."""
-    publication = fetch_entries(venue, **network)
-    if not publication.reached:
-        click.echo(_NOT_FETCHED, err=True)
-    outcome = as_manager(venue, decide)
-    echo_lines(outcome.lines)
-    if publication.reached and outcome.is_new:
-        publication = sync_with_devices(venue, **network, quiet=True)
-    report_publication(venue, publication, "No device was reached, so this is not published yet")
-
-
-async def _sign_off(
-    venue: Path, names: Sequence[str], sign_off_type: SignOffType, night: int | None, reason: str, manager: Device
-) -> _Outcome:
+def _sign_off(
+    venue: Path,
+    names: Sequence[str],
+    sign_off_type: SignOffType,
+    night: int | None,
+    reason: str,
+    *,
+    dry_run: bool = False,
+    yes: bool = False,
+) -> bool:
     devices = resolve_devices(open_authority(venue / AUTHORITY_DIRECTORY), venue, names)
-    results = await sign_off(manager, devices, sign_off_type, night, reason)
-    label = Remedies(manager.devices.all()).label
-    lines = [line for result in results for line in _sign_off_lines(label(result.device), result)]
-    return _Outcome(lines, any(result.is_new for result in results))
+    results, plan = sign_off_and_post(
+        venue, devices, sign_off_type, night, reason, lambda _, plan: review_plan(plan, dry_run=dry_run, yes=yes)
+    )
+    echo_lines(line for result in results for line in _sign_off_lines(result))
+    if plan.adjustments:
+        echo(signed_text(plan))
+    return bool(plan.adjustments) or any(result.is_new for result in results)
 
 
-def _sign_off_lines(name: str, result: SignedOff) -> Iterator[str]:
-    verb, night = "is" if result.is_new else "was already", result.decision.night
+def _sign_off_lines(result: SignedOff) -> Iterator[str]:
+    name, verb, night = result.label, "is" if result.is_new else "was already", result.decision.night
     match result.decision.type:
         case SignOffType.CLOSED:
             yield f"{name} {verb} closed for night {night}."
@@ -142,20 +144,21 @@ def _sign_off_lines(name: str, result: SignedOff) -> Iterator[str]:
         yield f"  The night still waits for its entries that have not synced to the office: {result.missing_entries:,}."
 
 
-async def _end(venue: Path, night: int | None, manager: Device) -> _Outcome:
-    end = await end_event(manager, night)
+def _end(venue: Path, night: int | None) -> bool:
+    end = as_manager(venue, partial(end_event, night=night))
     verb = "ends" if end.is_new else "had already ended"
     lines = [f"The event {verb} with night {end.last_night}. Later sales and payouts appear as corrections."]
     if end.corrections:
         lines.append("These devices have recorded corrections, and do not need to close again:")
         lines += name_lines(device.name for device in end.corrections)
         lines.append(f"If the event is still going on, run: {office_command(venue, 'night', 'end-event', '--undo')}")
-    return _Outcome(lines, end.is_new)
+    echo_lines(lines)
+    return end.is_new
 
 
-async def _resume(night: int | None, manager: Device) -> _Outcome:
-    if (await resume_event(manager, night)).is_new:
-        return _Outcome(
-            ["The event has resumed. Any corrections are ordinary nights again, which bars must close."], True
-        )
-    return _Outcome(["The event has not been ended, so there is nothing to undo."], False)
+def _resume(venue: Path, night: int | None) -> bool:
+    if is_new := as_manager(venue, partial(resume_event, night=night)).is_new:
+        echo("The event has resumed. Any corrections are ordinary nights again, which bars must close.")
+    else:
+        echo("The event has not been ended, so there is nothing to undo.")
+    return is_new

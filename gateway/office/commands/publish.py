@@ -37,6 +37,10 @@ from mesh.shell.system.services import load_service
 _LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
 """Connection events to suppress: three lines per device would bury the result."""
 _NAMES_SHOWN_MAX: Final = 10
+_NOT_FETCHED: Final = (
+    "WARNING: no device was reached. The office may not have the latest sales, and this decision covers only those "
+    "that it has. Repeat this command on the devices' network."
+)
 
 
 class NoDeviceReached(LocalError): ...
@@ -224,6 +228,16 @@ def fetch_entries(
     if publication.ledger_warning and not publication.reached:
         click.echo(publication.ledger_warning, err=True)
     return publication
+
+
+def decide_and_publish(venue: Path, network: dict[str, Any], decide: Callable[[], bool]) -> None:
+    """Fetch the newest entries, sign a decision, and publish it. `decide` returns whether it signed anything."""
+    publication = fetch_entries(venue, **network)
+    if not publication.reached:
+        click.echo(_NOT_FETCHED, err=True)
+    if decide() and publication.reached:
+        publication = sync_with_devices(venue, **network, quiet=True)
+    report_publication(venue, publication, "No device was reached, so this is not published yet")
 
 
 def report_publication(venue: Path, publication: Publication, if_unreached: str) -> None:

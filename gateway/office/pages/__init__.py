@@ -4,6 +4,7 @@ from typing import Final
 
 from gateway.office.handlers import Routes
 from gateway.office.pages import (
+    adjustments,
     cases,
     closing,
     devices,
@@ -17,7 +18,20 @@ from gateway.office.pages import (
     traders,
 )
 
-MODULES: Final = (setup, overview, sales, cases, lists, devices, settings, closing, payouts, traders, exports)
+MODULES: Final = (
+    setup,
+    overview,
+    sales,
+    cases,
+    lists,
+    devices,
+    settings,
+    closing,
+    adjustments,
+    payouts,
+    traders,
+    exports,
+)
 
 ROUTES: Final = Routes()
 for _module in MODULES:

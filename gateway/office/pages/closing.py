@@ -9,18 +9,22 @@ from typing import Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
+from gateway.office.text.adjustments import plan_notes, plan_tables, signed_text
 from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
 from mesh.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.limits import NIGHTS_MAX
+from mesh.office.adjustments.missing_taps import sign_off_and_post
+from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.manager import as_manager
-from mesh.office.sign_off import check_reason, end_event, resume_event, sign_off
+from mesh.office.sign_off import end_event, resume_event
 from mesh.shell.archive.archive import missing_lines
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
 from mesh.shell.service.night_archive import archive_night, archived_figures
 from mesh.shell.service.notice_text import unix_ms
 from mesh.views.night.assemble import night_report
+from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
 from mesh.views.night.report import NightReport, Severity
 
@@ -68,19 +72,22 @@ def closing(visit: Visit) -> Page:
 @routes.action("/closing/sign-off", "Recording the decision")
 def decide(form: Submission) -> Done:
     night, reason, serials = parse_night(form.text("night")), form.text("reason"), form.all("device")
-    check_reason(reason)
     if form.text("decision") not in _DECISIONS:
         raise LocalError("choose a decision. Nothing was changed")
     sign_off_type, outcome = _DECISIONS[form.text("decision")]
-    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        devices = [device for device in holdings.views.devices.all() if str(device.serial) in serials]
-        bars = [bar for bar in night_report(holdings, unix_ms(), night=night).devices if bar.serial in serials]
-    if not bars:
-        raise LocalError("select at least one bar. Nothing was changed")
     outcome = outcome.format(night)
-    form.confirm("sign_off_preview.html", bars=bars, outcome=outcome, decision=form.text("decision"), reason=reason)
-    results = as_manager(form.venue, lambda manager: sign_off(manager, devices, sign_off_type, night, reason))
-    return Done(f"{outcome.capitalize()}: {', '.join(result.device.name for result in results)}.")
+    devices = [one for one in open_authority(form.venue / AUTHORITY_DIRECTORY).issued() if str(one.serial) in serials]
+
+    def review(holdings: Holdings, plan: AdjustmentPlan) -> None:
+        bars = [bar for bar in night_report(holdings, unix_ms(), night=night).devices if bar.serial in serials]
+        if not (bars and devices):
+            raise LocalError("select at least one bar. Nothing was changed")
+        facts = {"bars": bars, "outcome": outcome, "decision": form.text("decision"), "reason": reason}
+        form.confirm("sign_off_preview.html", button="Confirm", tables=list(plan_tables(plan)), **facts)
+
+    results, plan = sign_off_and_post(form.venue, devices, sign_off_type, night, reason, review)
+    names, posted = ", ".join(result.device.name for result in results), [signed_text(plan)] if plan.adjustments else []
+    return Done(f"{outcome.capitalize()}: {names}.", *posted, *plan_notes(plan))
 
 
 @routes.action("/closing/archive", "Archiving the night")

@@ -4,31 +4,22 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import trio
-
-from mesh.core.kinds import Kind, Lane
-from mesh.device.own_logs import EntryDraft
 from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
-from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
-from mesh.office.manager import open_manager
+from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.claims import Fetched, open_claims
 from mesh.office.payouts.guest_page import page_errors
-from mesh.office.payouts.planning import Plan, plan_run
+from mesh.office.payouts.planning import Plan, assume_posted, plan_run
 from mesh.office.payouts.procedure import Entries, Export, Heads, export_run, sign_run
 from mesh.office.payouts.release import Exporter, ExportOptions
-from mesh.shell.devices.device import require_edit_quota
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import open_holdings
-from mesh.shell.storage.own_logs import LogWriter
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.files import write_new_file
-from mesh.shell.system.garbage_collector import collect_closed_devices
 from mesh.views.night.holdings import Holdings
 
 
@@ -54,11 +45,14 @@ class DirectoryOffice:
             if claims.page is not None:
                 on_fetched(claims.fetch())
             with self.holdings() as holdings:
-                plan = plan_run(holdings, claims.store.load(), allow_missing_taps=allow_missing_taps)
+                stored = claims.store.load()
+                posted = assume_posted(holdings, {one.claim.wristband for one in stored}) if allow_missing_taps else []
+                plan = plan_run(holdings, stored, allow_missing_taps=allow_missing_taps)
             del holdings  # Signing loads the views again.
         if not (review(plan) and plan.payments):
             return plan, None
         open_authority(self.venue / AUTHORITY_DIRECTORY).require_up_to_date()
+        self.append(posted)
         sign_run(self, plan, claims.commitments, run_id := secrets.token_bytes(ID_BYTES))
         return plan, run_id
 
@@ -73,34 +67,11 @@ class DirectoryOffice:
         return result, _write_bank_files(directory, result)
 
     def holdings(self) -> AbstractContextManager[Holdings]:
-        collect_closed_devices()
-        return open_holdings(self.venue / MANAGER_DIRECTORY)
+        return manager_holdings(self.venue)
 
     def append(self, entries: Entries) -> None:
         if entries:
-            collect_closed_devices()
-            trio.run(self._append, [EntryDraft(Lane.CONTROL, kind, body) for kind, body in entries])
-
-    async def _append(self, drafts: list[EntryDraft]) -> None:
-        async with open_manager(self.venue) as manager:
-            if any(draft.kind == Kind.BANK_PAYOUT for draft in drafts):
-                require_edit_quota(manager.usage(Lane.CONTROL))
-            for batch in _batches(drafts):
-                await manager.with_pen(partial(LogWriter.append_all, drafts=batch))
-            await manager.checkpoints.wait_until_saved()
-
-
-def _batches(drafts: Iterable[EntryDraft]) -> Iterator[list[EntryDraft]]:
-    """Split drafts into commits that fit one batch, with room for the log's genesis."""
-    batch, size_bytes = list[EntryDraft](), 0
-    for draft in drafts:
-        entry_bytes = len(draft.body) + ENTRY_BYTES_MAX - ENTRY_BODY_BYTES_MAX
-        if len(batch) == BATCH_ENTRIES_MAX - 1 or size_bytes + entry_bytes > BATCH_BYTES_MAX - ENTRY_BYTES_MAX:
-            yield batch
-            batch, size_bytes = [], 0
-        batch.append(draft)
-        size_bytes += entry_bytes
-    yield batch
+            as_manager(self.venue, partial(append_entries, entries=entries))
 
 
 def prepare_directory(directory: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
@@ -9,15 +10,17 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
+from mesh.core.kinds import Kind, Lane
 from mesh.core.text import format_list
 from mesh.entries.bank_payout import PayoutMethod
-from mesh.entries.rules import RULES_BANK_PAYOUTS
+from mesh.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
 from mesh.office.payouts.bank_files import SEPA_CURRENCY
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.office.payouts.sepa_text import has_sepa_spelling
 from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
+from mesh.views.adjusting import TapSearch
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.completeness import awaited_devices, measure_nights
@@ -107,6 +110,19 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     return Plan(currency, payments, held, nothing_due, list(_find_obstacles(holdings)))
 
 
+def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind, bytes]]:
+    """Return the entries that post these wristbands' proven taps, and change the snapshot as if they were signed."""
+    views, manager = holdings.views, holdings.certificate
+    logs = (log for log, one in holdings.geneses.items() if one.certificate == manager and one.lane is Lane.CONTROL)
+    if views.money_rules() < RULES_ADJUSTMENTS or (log_id := next(logs, None)) is None:
+        return []
+    found = TapSearch(views, entry_reader(holdings)).find(cards)
+    entries = [(Kind.MANAGER_ADJUSTMENT, one.draft.encode()) for one in found if one.doubt is None]
+    for kind, body in entries:
+        views.cards.fold_decision(log_id, 0, hashlib.sha256(body).digest(), manager.roles, body, kind)
+    return entries
+
+
 def payout_method(claim: Claim, currency: Currency) -> PayoutMethod:
     if claim.payee is None:
         return PayoutMethod.DONATION
@@ -150,6 +166,12 @@ def _find_obstacles(holdings: Holdings) -> Iterator[str]:
     if not has_ledger(views):
         sync = Publish().phrase(", and a gateway", " and a gateway, or sync if this office was restored")
         yield advise("the event has no settlement service, which bank payouts need. ", Enrol().offer("Enrol one"), sync)
+    yield from closing_obstacles(holdings)
+
+
+def closing_obstacles(holdings: Holdings) -> Iterator[str]:
+    """Yield the reasons why balances may still change."""
+    views = holdings.views
     if views.closes.last_night() is None:
         yield advise("the event has not ended. After the last night, ", EndEvent())
     if awaited := awaited_devices(measure_nights(holdings, find_nights(views))):

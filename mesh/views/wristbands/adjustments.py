@@ -61,8 +61,7 @@ def forgive_disputed(account: WristbandAccount, *, disputes_all_gaps: bool) -> W
 
     def forgive(signed: SignedAdjustment) -> SignedAdjustment:
         body = signed.body
-        posts_taps = body.reason in {Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP}
-        if (posts_taps and body.subject in account.disputed) or (disputes_all_gaps and body.gap is not None):
+        if (body.posts_taps and body.subject in account.disputed) or (disputes_all_gaps and body.gap is not None):
             return signed._replace(body=replace(body, wristband_minor=max(0, body.wristband_minor)))
         return signed
 

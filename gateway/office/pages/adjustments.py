@@ -1,0 +1,89 @@
+"""Post missing taps, record payments by hand and corrections, and expire balances."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.office.pages.closing import parse_night
+from gateway.office.text.adjustments import manual_adjustments, plan_notes, plan_tables, signed_text
+from mesh.core.kinds import SELLING
+from mesh.office.adjustments.expiry import expire_balances, plan_restoration
+from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
+from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.adjustments.plan import AdjustmentPlan, Draft, adjust, list_adjustments
+from mesh.office.traders.drafts import find_registers
+from mesh.views.adjusting import Verdict
+from mesh.views.night.holdings import Holdings
+
+routes = Routes()
+
+
+@routes.page("/adjustments")
+def adjustments(visit: Visit) -> Page:
+    with visit.replica() as replica:
+        views, query = replica.holdings.views, visit.query.get("device", "")
+        listed, registers = list_adjustments(views), [one for one in views.devices.all() if one.roles & SELLING]
+        return Page(
+            "adjustments.html",
+            unposted=list(plan_tables(plan_missing_taps(replica.holdings), "Proven by the wristbands")),
+            in_effect=list(plan_tables(listed, "Totals")),
+            manual=manual_adjustments(listed),
+            registers={one.fingerprint: listed.labels[one.serial] for one in registers},
+            selected=next((one.fingerprint for one in registers if query in {one.name, one.fingerprint}), ""),
+        )
+
+
+def _run(form: Submission, action: Callable[..., AdjustmentPlan]) -> Done:
+    def review(plan: AdjustmentPlan) -> None:
+        if plan.adjustments:
+            form.confirm("adjustment_preview.html", button="Sign", tables=plan_tables(plan), notes=plan.notes)
+
+    plan = action(form.venue, review=review)
+    return Done(signed_text(plan), *(() if plan.adjustments else plan_notes(plan)), to="/adjustments")
+
+
+def _sign(form: Submission, draft: Draft) -> Done:
+    return _run(form, partial(adjust, draft=draft))
+
+
+@routes.action("/adjustments/missing-taps", "Searching for missing taps")
+def missing_taps(form: Submission) -> Done:
+    verdict = next((one for one in Verdict if one == form.text("decide")), None)
+
+    def draft(holdings: Holdings) -> AdjustmentPlan:
+        known = holdings.views.devices.all()
+        devices, bars = (find_registers(known, [*filter(None, form.all(name))]) for name in ("device", "bar"))
+        return plan_missing_taps(holdings, devices, verdict, form.text("wristband"), bars[-1] if bars else None)
+
+    return _sign(form, draft)
+
+
+@routes.action("/adjustments/paid", "Recording the payment")
+def paid(form: Submission) -> Done:
+    wristband, amount, note = map(form.text, ("wristband", "amount", "note"))
+    return _sign(form, partial(plan_payment, wristband=wristband, amount=amount, note=note))
+
+
+@routes.action("/adjustments/correct", "Recording the correction")
+def correct(form: Submission) -> Done:
+    source, target = (parse_party(f"{form.text(side)}:{form.text(side + '_name')}") for side in ("from", "to"))
+    amount, note = form.text("amount"), form.text("note")
+    night = parse_night(form.text("night")) if form.text("night") else None
+    return _sign(form, lambda holdings: plan_correction(holdings, amount, source, target, note, night))
+
+
+@routes.action("/adjustments/expire", "Finding the unclaimed balances")
+def expire(form: Submission) -> Done:
+    return _run(form, partial(expire_balances, use_page=not form.flag("no_page")))
+
+
+@routes.action("/adjustments/restore", "Restoring expired balances")
+def restore(form: Submission) -> Done:
+    return _sign(form, partial(plan_restoration, wristband=form.text("wristband")))
+
+
+@routes.action("/adjustments/cancel", "Cancelling the adjustment")
+def cancel(form: Submission) -> Done:
+    return _sign(form, partial(plan_cancellation, wanted_id=form.text("adjustment")))

@@ -1,0 +1,132 @@
+"""Adjustments as tables, text and JSON. Totals cover all of them, also when a list is shortened."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from mesh.core.text import format_count
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.formatting.table import format_section, format_table, join_sections
+from mesh.office.adjustments.plan import AdjustmentPlan, adjustment_id
+from mesh.remedies import SettleMissingTaps, advise, option
+from mesh.shell.system.output import Json
+from mesh.views.adjusting import Doubt
+from mesh.views.wristbands.number import wristband_number
+
+_ROWS_MAX: Final = 20
+_AMOUNTS: Final = ("Guests", "Sales", "Top-ups", "Trader")
+REASON_LABELS: Final = {
+    Reason.MISSING_TAPS: "Missing taps",
+    Reason.UNTRUSTED_TAP: "Untrusted tap",
+    Reason.PAID_BY_HAND: "Paid by hand",
+    Reason.EXPIRY: "Expired balance",
+    Reason.CORRECTION: "Correction",
+    Reason.OWN_PURCHASES: "Own purchases",
+}
+_DOUBTS: Final = {
+    Doubt.IN_SERVICE: "The device may still sync",
+    Doubt.STOLEN_KEY: "A stolen key could have made them",
+    Doubt.UNTRUSTED: "Signed after a cutoff or a fork",
+    Doubt.UNKNOWN_WRITER: "Another device could have made them",
+    Doubt.UNKNOWN_AMOUNT: "The amount is an estimate",
+}
+
+
+class Table(NamedTuple):
+    """The first row is the heading. The columns after the first `text_columns` are numbers."""
+
+    title: str
+    text_columns: int
+    rows: Sequence[Sequence[str]]
+
+
+def party_label(plan: AdjustmentPlan, adjustment: ManagerAdjustment) -> str:
+    return ", ".join(filter(None, (plan.labels.get(adjustment.serial or 0), adjustment.trader)))
+
+
+def plan_tables(plan: AdjustmentPlan, title: str = "Adjustments to sign") -> Iterator[Table]:
+    yield from _tables(plan, title, [(_reason_label(one), one) for one in plan.adjustments])
+    undecided = [(_DOUBTS[one.doubt], one.draft) for one in plan.undecided if one.doubt is not None]
+    yield from _tables(plan, "Not posted without your decision", undecided)
+
+
+def _reason_label(adjustment: ManagerAdjustment) -> str:
+    state = "" if any(adjustment.amounts) else ", rejected" if adjustment.posts_taps else ", cancelled"
+    return REASON_LABELS[adjustment.reason] + state
+
+
+def _tables(plan: AdjustmentPlan, title: str, items: Sequence[tuple[str, ManagerAdjustment]]) -> Iterator[Table]:
+    groups = defaultdict[tuple[str, str], list[ManagerAdjustment]](list)
+    for reason, one in items:
+        groups[reason, party_label(plan, one)].append(one)
+    columns = [index for index in range(len(_AMOUNTS)) if any(one.amounts[index] for _, one in items)]
+    headings = [_AMOUNTS[index] for index in columns]
+
+    def sums(group: Sequence[ManagerAdjustment]) -> Iterable[str]:
+        return (plan.currency.format(sum(one.amounts[index] for one in group)) for index in columns)
+
+    if groups:
+        totals = [(*key, f"{len(group):,}", *sums(group)) for key, group in sorted(groups.items())]
+        yield Table(title, 2, [("Reason", "Bar or trader", "Count", *headings), *totals])
+    if taps := sorted((one for _, one in items if one.posts_taps), key=lambda one: -max(map(abs, one.amounts))):
+        rows = [(wristband_number(one.card), party_label(plan, one), *sums([one])) for one in taps[:_ROWS_MAX]]
+        subtitle = "By wristband" + (f", the largest {_ROWS_MAX} of {len(taps):,}" if len(taps) > _ROWS_MAX else "")
+        yield Table(subtitle, 2, [("Wristband", "Device", *headings), *rows])
+
+
+def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
+    yield from plan.notes
+    doubts = {one.doubt for one in plan.undecided}
+    if Doubt.IN_SERVICE in doubts:
+        yield "If a device that may still sync has lost its data, write it off."
+    if doubts - {Doubt.IN_SERVICE}:
+        choices = option(" with --decide accept, sales-only or reject", " with a decision")
+        yield advise("For the taps in doubt, ", SettleMissingTaps(), choices, ".")
+
+
+def plan_lines(plan: AdjustmentPlan, title: str = "Adjustments to sign") -> Iterator[str]:
+    tables = plan_tables(plan, title)
+    sections = (format_section(one.title, format_table(one.rows, "<" * one.text_columns + ">")) for one in tables)
+    return join_sections(*sections, plan_notes(plan))
+
+
+def manual_adjustments(plan: AdjustmentPlan) -> dict[str, tuple[str, ...]]:
+    """Describe each payment by hand and correction, by id: its source, target, amount and note."""
+    described: dict[str, tuple[str, ...]] = {}
+    for one in plan.adjustments:
+        if one.reason in {Reason.PAID_BY_HAND, Reason.CORRECTION}:
+            bar, rest = plan.labels.get(one.serial or 0, ""), "Venue" if one.reason is Reason.CORRECTION else "Guest"
+            parties = (f"Wristband {wristband_number(one.card)}", bar, bar, one.trader, rest)
+            (_, source), *_, (amount, target) = sorted(zip((*one.amounts, -one.venue_cost_minor), parties, strict=True))
+            described[adjustment_id(one)] = source, target, plan.currency.format(amount), one.note
+    return described
+
+
+def signed_text(plan: AdjustmentPlan) -> str:
+    return f"Signed {format_count(len(plan.adjustments), 'adjustment')}." if plan.adjustments else "Nothing was signed."
+
+
+def plan_document(plan: AdjustmentPlan) -> dict[str, Json]:
+    def fields(one: ManagerAdjustment) -> dict[str, Json]:
+        return {
+            "id": adjustment_id(one),
+            "reason": one.reason.name.lower(),
+            "wristband": wristband_number(one.card) if one.card else None,
+            "device": plan.labels.get(one.serial or 0),
+            "trader": one.trader or None,
+            "night": one.night,
+            "wristband_minor": one.wristband_minor,
+            "sales_minor": one.sales_minor,
+            "top_ups_minor": one.top_ups_minor,
+            "trader_minor": one.trader_minor,
+            "note": one.note,
+        }
+
+    return {
+        "currency": plan.currency.code,
+        "adjustments": [fields(one) for one in plan.adjustments],
+        "undecided": [{**fields(one.draft), "doubt": one.doubt} for one in plan.undecided],
+        "notes": list(plan.notes),
+    }

@@ -1,0 +1,65 @@
+"""Move the balances that nobody has claimed to the venue, or restore them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.transaction import HASH_PREFIX_BYTES
+from mesh.messages import join
+from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjust, make_plan
+from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.guest_page import page_errors
+from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_config
+from mesh.office.payouts.selection import Decision, StoredClaim
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.views.night.holdings import Holdings
+from mesh.views.payable import assess_payable
+from mesh.views.wristbands.number import find_wristband
+
+_SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
+"""A wristband has one expiry, whichever office signs it."""
+
+
+def expire_balances(
+    venue: Path, review: Callable[[AdjustmentPlan], None], page: str | None = None, *, use_page: bool
+) -> AdjustmentPlan:
+    """Fetch new claims, and sign the expiry of the unclaimed balances. Blocks."""
+    open_authority(venue / AUTHORITY_DIRECTORY).require_up_to_date()
+    with open_claims(venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
+        claims.fetch()
+        stored = claims.store.load()
+    return adjust(venue, partial(plan_expiry, claims=stored), review)
+
+
+def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> AdjustmentPlan:
+    """A balance stays owed if it has a claim that was not rejected, or if a payout would be held back."""
+    if obstacles := list(closing_obstacles(holdings)):
+        raise CannotAdjust("nothing was signed, because ", join(". Also, ", obstacles))
+    views, read_entry = holdings.views, entry_reader(holdings)
+    claimed = {one.claim.wristband for one in claims if one.decision is not Decision.REJECTED}
+    expiry = partial(ManagerAdjustment, reason=Reason.EXPIRY, subject=_SUBJECT, night=views.closes.last_night() or 1)
+    drafts, kept_minor = [], 0
+    for card in sorted(views.cards.cards()):
+        payable = assess_payable(views, card, read_entry)
+        if card in claimed or payable.holds:
+            kept_minor += payable.amount_minor
+        elif payable.amount_minor:
+            bodies = (signed.body for signed in views.cards.account(card).adjustments)
+            earlier_minor = sum(one.wristband_minor for one in bodies if one.reason is Reason.EXPIRY)
+            drafts.append(expiry(card=card, wristband_minor=earlier_minor - payable.amount_minor))
+    kept = event_config(views).currency.format(kept_minor)
+    note = f"{kept} stays owed, on wristbands that have a claim, an open case or missing taps."
+    return make_plan(views, drafts, notes=[note] if kept_minor else [])
+
+
+def plan_restoration(holdings: Holdings, wristband: str | None = None) -> AdjustmentPlan:
+    """Cancel the expiry of one balance, or of all."""
+    cards = holdings.views.cards
+    signed = cards.account(find_wristband(wristband, cards.cards())).adjustments if wristband else cards.adjustments()
+    expired = [one.body for one in signed if one.body.reason is Reason.EXPIRY]
+    total = event_config(holdings.views).currency.format(-sum(one.wristband_minor for one in expired))
+    return make_plan(holdings.views, (one.cancelled() for one in expired), notes=[f"This restores {total} to guests."])

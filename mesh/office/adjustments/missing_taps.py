@@ -1,0 +1,77 @@
+"""Post the taps that only wristband records show, and those in suspense."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.entries.night_mark import SignOffType
+from mesh.entries.rules import RULES_ADJUSTMENTS
+from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
+from mesh.office.manager import append_entries, as_manager, manager_holdings
+from mesh.office.payouts.planning import entry_reader
+from mesh.office.sign_off import SignedOff, check_reason, sign_off
+from mesh.remedies import SettleMissingTaps, UseNewestRules, advise
+from mesh.shell.devices.device import Device
+from mesh.views.adjusting import Doubt, TapSearch, Verdict
+from mesh.views.night.holdings import Holdings
+from mesh.views.wristbands.number import find_wristband
+
+
+def plan_missing_taps(
+    holdings: Holdings,
+    devices: Collection[DeviceCertificate] = (),
+    verdict: Verdict | None = None,
+    wristband: str | None = None,
+    bar: DeviceCertificate | None = None,
+    note: str = "",
+) -> AdjustmentPlan:
+    """Plan for the taps of some devices, or else of all that have been written off, retired or revoked.
+
+    For one `wristband`, a verdict applies to all its taps, also to proven ones and those that are posted.
+    """
+    check_reason(note)
+    views, serials = holdings.views, {device.serial for device in devices}
+    cards = [find_wristband(wristband, views.cards.cards())] if wristband else None
+    is_revision = cards is not None and verdict is not None
+    drafts, undecided = [], []
+    for found in TapSearch(views, entry_reader(holdings), devices, bar).find(cards, with_posted=is_revision):
+        if serials and found.device is not None and found.device.serial not in serials:
+            continue
+        if verdict is not None and is_revision:
+            drafts.append(found.under(verdict))
+        elif found.doubt is not Doubt.IN_SERVICE and (draft := found.decide(verdict)):
+            drafts.append(draft)
+        else:
+            undecided.append(found)
+    return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided)
+
+
+def sign_off_and_post(
+    venue: Path,
+    devices: Sequence[DeviceCertificate],
+    sign_off_type: SignOffType,
+    night: int | None,
+    reason: str,
+    review: Callable[[Holdings, AdjustmentPlan], None],
+) -> tuple[list[SignedOff], AdjustmentPlan]:
+    """Close or write off devices (:func:`sign_off`). A write-off also posts the taps that the records prove. Blocks."""
+    check_reason(reason)
+    with manager_holdings(venue) as holdings:
+        is_close = sign_off_type is SignOffType.CLOSED
+        plan = make_plan(holdings.views, ()) if is_close else plan_missing_taps(holdings, devices)
+        if holdings.views.money_rules() < RULES_ADJUSTMENTS and (plan.adjustments or plan.undecided):
+            cause = f"Wristbands show missing taps, and posting them needs accounting rules version {RULES_ADJUSTMENTS}"
+            advice = advise(cause, ". Update all devices, ", UseNewestRules(), ", then ", SettleMissingTaps(), ".")
+            plan = make_plan(holdings.views, (), notes=[advice])
+        review(holdings, plan)
+    del holdings  # Signing loads the views again.
+
+    async def sign(manager: Device) -> list[SignedOff]:
+        results = await sign_off(manager, devices, sign_off_type, night, reason)
+        await append_entries(manager, plan.entries)
+        return results
+
+    return as_manager(venue, sign), plan

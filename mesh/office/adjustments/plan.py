@@ -1,0 +1,88 @@
+"""The procedure that all adjustments share: draft from a snapshot, review, sign."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from mesh.core.currency import Currency
+from mesh.core.kinds import Kind
+from mesh.entries.manager_adjustment import ManagerAdjustment
+from mesh.entries.rules import RULES_ADJUSTMENTS
+from mesh.office.manager import append_entries, as_manager, manager_holdings
+from mesh.office.payouts.planning import event_config
+from mesh.remedies import Refusal
+from mesh.views.adjusting import UnpostedTaps
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.holdings import Holdings
+from mesh.views.reports.labels import register_labels
+from mesh.views.wristbands.adjustments import superseding
+from mesh.views.wristbands.resolution import require_decision_rules
+
+_ID_CHARS: Final = 12
+
+
+class CannotAdjust(Refusal):
+    """The request is invalid. Nothing was signed."""
+
+
+@dataclass(frozen=True, slots=True)
+class AdjustmentPlan:
+    currency: Currency
+    labels: Mapping[int, str]
+    """The devices' names, by serial."""
+    adjustments: Sequence[ManagerAdjustment]
+    undecided: Sequence[UnpostedTaps] = ()
+    notes: Sequence[str] = ()
+
+    @property
+    def entries(self) -> list[tuple[Kind, bytes]]:
+        return [(Kind.MANAGER_ADJUSTMENT, one.encode()) for one in self.adjustments]
+
+
+Draft: TypeAlias = Callable[[Holdings], AdjustmentPlan]
+
+
+def make_plan(
+    views: DeviceViews,
+    drafts: Iterable[ManagerAdjustment],
+    undecided: Sequence[UnpostedTaps] = (),
+    notes: Sequence[str] = (),
+) -> AdjustmentPlan:
+    """Number the drafts, and leave out those that are in effect, so that repeating a command signs nothing."""
+    adjustments = []
+    for draft in drafts:
+        account = views.cards.account(draft.card)
+        if all(replace(one.body, number=draft.number, night=draft.night) != draft for one in account.adjustments):
+            adjustments.append(superseding(account, draft))
+    labels = register_labels(views.devices.all())
+    return AdjustmentPlan(event_config(views).currency, labels, adjustments, undecided, notes)
+
+
+def adjust(venue: Path, draft: Draft, review: Callable[[AdjustmentPlan], None]) -> AdjustmentPlan:
+    """Sign the plan that `draft` makes from the office's logs, unless `review` raises. Blocks."""
+    with manager_holdings(venue) as holdings:
+        require_decision_rules(event_config(holdings.views), RULES_ADJUSTMENTS)
+        if holdings.certificate.serial in holdings.views.trust.revocations:
+            raise CannotAdjust(f"{holdings.certificate.name} is revoked, so its adjustment would have no effect")
+        plan = draft(holdings)
+    del holdings  # Signing loads the views again.
+    review(plan)
+    if plan.adjustments:
+        as_manager(venue, partial(append_entries, entries=plan.entries))
+    return plan
+
+
+def list_adjustments(views: DeviceViews) -> AdjustmentPlan:
+    """Return the adjustments in effect, without cancelled ones."""
+    bodies = (signed.body for signed in views.cards.adjustments())
+    return replace(make_plan(views, ()), adjustments=[one for one in bodies if one.posts_taps or any(one.amounts)])
+
+
+def adjustment_id(adjustment: ManagerAdjustment) -> str:
+    """Return a short id, which an adjustment shares with those that supersede it."""
+    return hashlib.sha256(bytes([adjustment.reason]) + adjustment.subject + adjustment.card).hexdigest()[:_ID_CHARS]
