@@ -5,9 +5,10 @@ from __future__ import annotations
 import unicodedata
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
+from hashlib import sha256
 from typing import Any, NamedTuple
 
-from history_audit import name, seq
+from history_audit import Decision, History, Reimbursement, name, seq
 from signed_logs import Entry, Log, Tap, parse, require
 
 MANAGER_ADJUSTMENT = 54
@@ -78,6 +79,24 @@ def in_effect(
         one
         for one in standing
         if not (one.gap and any(other is not one and other.covers(one.subject, one.gap[1]) for other in standing))
+    ]
+
+
+def forgive(
+    adjustments: list[Adjustment], history: History, claims: list[Reimbursement], decisions: list[Decision]
+) -> list[Adjustment]:
+    """Remove the debits of the taps that a till or a manager has decided were not the guest's."""
+    by_case: dict[bytes, set[Any]] = {one.consumed: set(one.seen) - {one.consumed, *one.own} for one in decisions}
+    all_gaps = any(sha256(case).digest()[:16] in records for case, records in by_case.items())
+    for claim in claims:
+        if steps := history.disputed_by_till(claim):
+            by_case.setdefault(claim.consumed, {step.written for step in steps})
+    disputed = {record for records in by_case.values() for record in records}
+    return [
+        one._replace(balance=max(0, one.balance))
+        if (one.gap and all_gaps) or (one.reason in (MISSING_TAPS, UNTRUSTED_TAP) and one.subject in disputed)
+        else one
+        for one in adjustments
     ]
 
 

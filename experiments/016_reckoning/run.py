@@ -209,9 +209,10 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
     aborted = payments - {tap.entry.id for tap in unaborted}
     ledger.registers = read_registers(logs, ledger.posted_taps | aborted | aborts.entry_ids)
     taps_of = group_taps(taps)
-    apply_adjustments(ledger, claims.adjustments, taps_of, aborts)
     if rules >= 4:
-        apply_claims(ledger, build_histories(valid_taps, taps), claims)
+        histories = build_histories(valid_taps, taps)
+        apply_adjustments(ledger, histories, claims, aborts)
+        apply_claims(ledger, histories, claims)
         apply_payouts(ledger, logs, trusted)
     else:
         apply_reimbursements(ledger, claims)
@@ -303,15 +304,15 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
             ledger.accounts["borne_by_venue"] += credit
 
 
-def apply_adjustments(
-    ledger: Ledger, signed: list[adjustment_audit.Adjustment], taps_of: dict[bytes, list[Tap]], aborts: Aborts
-) -> None:
+def apply_adjustments(ledger: Ledger, histories: dict[bytes, History], claims: Claims, aborts: Aborts) -> None:
     """Post the managers' adjustments that are in effect (rules 5)."""
     by_wristband, aborted = defaultdict(list), {record[:16] for record, keys in aborts.by_record.items() if keys}
-    for one in signed:
+    for one in claims.adjustments:
         by_wristband[one.wristband].append(one)
-    for wristband, own in by_wristband.items():
-        ledger.adjustments[wristband] = adjustment_audit.in_effect(own, taps_of[wristband], ledger.in_suspense, aborted)
+    for wristband, signed in by_wristband.items():
+        history, own = histories.get(wristband) or History(wristband, [], []), claims.of(wristband)
+        effective = adjustment_audit.in_effect(signed, list(history.stored.values()), ledger.in_suspense, aborted)
+        ledger.adjustments[wristband] = adjustment_audit.forgive(effective, history, own.reimbursements, own.decisions)
         for one in ledger.adjustments[wristband]:
             adjustment_audit.post(ledger.accounts, one, ledger.in_suspense)
             if wristband:

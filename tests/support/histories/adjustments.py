@@ -35,7 +35,13 @@ class AdjustedHistory(PaidOutHistory):
         self.logs.append(self.clerk)  # Its entries can arrive before the change of the rules.
         self.rules, self.dead_logs = RULES_ADJUSTMENTS, 0
         weights = {self.fill_gap: 6, self.settle_tap: 4, self.close_balance: 3, self.correct: 3, self.sell: 2}
-        weights |= {self.credit_top_up: 1, self.revoke: 0.7, self.revoke_deputy: 0.3}
+        weights |= {
+            self.decide_taps: 2,
+            self.claim: 1,
+            self.credit_top_up: 1,
+            self.revoke: 0.7,
+            self.revoke_deputy: 0.3,
+        }
         for step in self.rng.choices(list(weights), list(weights.values()), k=16):
             step(self.rng.choice(self.chips))
         self.edit(rules=self.rules)
