@@ -23,7 +23,7 @@ def night_status(night: ReaderNight, now_ms: int, *, is_counted: bool) -> NightS
     if night.is_event_over:
         return NightStatus(_("Event ended"), _("Sales are recorded as corrections."))
     if night.closed_ms is None:
-        step = (_("Close night {number}").format(number=number), CLOSE) if is_counted else None
+        step = (_("Close night {number}").format(number=number), CLOSE) if is_counted or night.is_archived else None
         label = _("Night {number}").format(number=number)
         if night.is_archived:
             return NightStatus(label, _NEW_EVENING, step, _open_label(night))

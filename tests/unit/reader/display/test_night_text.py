@@ -24,6 +24,11 @@ def test_count_suggests_the_close_unless_the_event_has_ended():
     assert (status.label, status.step, status.opening) == ("Event ended", None, "")
 
 
+def test_sale_after_an_archive_offers_both_to_close_and_to_open():
+    status = night_status(ReaderNight(1, is_archived=True), 0, is_counted=False)
+    assert (status.step, status.opening) == (("Close night 1", "close"), "Open night 2")
+
+
 def test_reply_to_a_close_says_where_a_further_sale_belongs():
     assert "Night 1 is closed. A further sale reopens it" in closed_text(1, ReaderNight(1, closed_ms=0))
     assert "count towards night 2" in (text := closed_text(1, ReaderNight(2))) and "reopens" not in text
