@@ -48,7 +48,7 @@ class WristbandClaims:
     @property
     def can_claim(self) -> bool:
         """False for a replaced wristband, even after a late credit: whoever found it can get its code."""
-        return self.statement.balance_minor > 0 and not self.statement.is_replaced
+        return self.statement.may_be_owed and not self.statement.is_replaced
 
     def add(self, claim_id: bytes, now_ms: int, payee: Payee | None) -> tuple[Claim, list[bytes]]:
         """Return this browser's new claim, and the ids of the stored ones that must make room for it.

@@ -12,29 +12,13 @@ from babel.dates import format_date
 
 from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.ledger_reader import LedgerState
-from gateway.guest_page.statement import Activity, Item, Movement, Statement
+from gateway.guest_page.statement import Statement
 from mesh.core.currency import Currency
 from mesh.entries.bank_payout import PayoutMethod
-from mesh.entries.sale import LineKind
-from mesh.messages import _, join, sentences
+from mesh.messages import _, sentences
+from mesh.views.wristbands.movement_text import describe_movement
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
-_ACTIVITIES: Final = {
-    Activity.TOP_UP: _("Wristband top-up"),
-    Activity.PURCHASE: _("Purchase"),
-    Activity.VOID: _("Payment cancelled"),
-    Activity.REFUND: _("Money back"),
-    Activity.CASH_PAYOUT: _("Paid out in cash"),
-    Activity.MOVED_IN: _("Moved from your previous wristband"),
-    Activity.MOVED_OUT: _("Moved to a new wristband"),
-    Activity.REIMBURSEMENT: _("Credited by the organiser"),
-}
-_UNNAMED_ITEMS: Final = {
-    LineKind.GOODS: _("Other item"),
-    LineKind.CUP_OUT: _("Cup deposit"),
-    LineKind.CUP_BACK: _("Deposit returned"),
-    LineKind.TIP: _("Tip"),
-}
 _TIME_MS_MAX: Final = 253_370_764_800_000
 """The start of the year 9999. A device with a wrong clock may have signed a time that `datetime` cannot represent."""
 
@@ -76,7 +60,7 @@ class Wording:
 
     def history(self, statement: Statement) -> list[HistoryRow]:
         """Return the rows, newest first. They sum to the balance, unless the wristband is overdrawn."""
-        dated = [(one.time_ms, _describe(one), one.place, one.delta_minor) for one in statement.movements]
+        dated = [(one.time_ms, describe_movement(one), one.place, one.delta_minor) for one in statement.movements]
         dated += [
             (payout.time_ms, _("Donation") if _is_donation(payout) else _("Bank transfer"), "", -payout.debit_minor)
             for payout in statement.payouts
@@ -101,6 +85,10 @@ class Wording:
         return notices
 
     def _wristband_notices(self, statement: Statement) -> Iterator[Notice]:
+        if statement.unconfirmed_minor:
+            unconfirmed = _("The wristband shows a credit of {amount}. It counts once the organiser has confirmed it.")
+            amount = self.currency.format(statement.unconfirmed_minor)
+            yield Notice("amber", _("Top-up not confirmed yet"), unconfirmed.format(amount=amount))
         if statement.is_replaced:
             text: str = _("Its balance was moved to a new wristband, which has its own access code.")
             if statement.balance_minor:
@@ -114,7 +102,7 @@ class Wording:
         payouts, own = claims.statement.payouts, claims.own
         paid = {payout.body.claim for payout in payouts if not payout.is_reversed}
         returned = [payout for payout in payouts if payout.state is PayoutState.RETURNED]
-        if not claims.statement.balance_minor:
+        if not claims.statement.may_be_owed:
             if own is not None and paid and own.id not in paid:
                 text = _("The balance went to another claim, or your change came too late. Contact the organiser.")
                 yield Notice("amber", _("Your latest claim was not used"), text)
@@ -166,19 +154,6 @@ class Wording:
 @lru_cache(maxsize=256)
 def _format_day(day: date, language: str) -> str:
     return format_date(day, "d. MMM" if language == "de" else "d MMM", locale=language)
-
-
-def _describe(movement: Movement) -> str:
-    activity = _ACTIVITIES[movement.activity]
-    if all(item.kind is LineKind.GOODS and not item.name for item in movement.items):
-        return activity
-    items = join(", ", map(_describe_item, movement.items))
-    return items if movement.activity is Activity.PURCHASE else join(" \N{MIDDLE DOT} ", (activity, items))
-
-
-def _describe_item(item: Item) -> str:
-    name = item.name if item.name and item.kind is not LineKind.CUP_BACK else _UNNAMED_ITEMS[item.kind]
-    return name if item.quantity == 1 else join(" \N{MULTIPLICATION SIGN} ", (str(item.quantity), name))
 
 
 def _is_donation(payout: SignedPayout) -> bool:

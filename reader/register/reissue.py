@@ -28,18 +28,17 @@ from mesh.errors import LocalError
 from mesh.messages import Message, _, join, join_with_word, sentences, with_full_stop
 from mesh.shell.devices.device import Device
 from mesh.shell.service.notice_text import author_name
-from mesh.views.payable import witness_record
+from mesh.views.missing_taps import wristband_source
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import outgoing_reissues, record_after_reissue
 from mesh.views.wristbands.statement import (
     AccountStatement,
-    account_statement,
-    missing_writes,
-    records_read,
     records_replaced,
+    wristband_statement,
 )
+from mesh.views.wristbands.witnesses import witnessing_taps
 from reader.display import assistance
 from reader.register.access_codes import Proof, check_manager_pin, check_proof
 from reader.register.dispute import reimburse_side, reimbursement_text
@@ -208,11 +207,10 @@ async def _correct(device: Device, card: bytes, signed_record: bytes, sighted: S
 
 
 async def _statement(device: Device, card: bytes, sighted: Sequence[bytes]) -> AccountStatement:
-    replaced = await _replaced_records(device, card)
-    records = [*sighted, *(replaced - set(map(record_after_reissue, replaced)))]
-    for tap in missing_writes(device.cards, card):
-        records += records_read(await device.read_entry(tap.log_id, tap.seq), tap)
-    return account_statement(device.cards, card, [witness_record(device.views, data) for data in records])
+    taps = [device.cards.ref(card, txn) for txn in witnessing_taps(device.cards, card)]
+    entries = {(tap.log_id, tap.seq): await device.read_entry(tap.log_id, tap.seq) for tap in taps}
+    source = wristband_source(device.views, lambda log_id, seq: entries.get((log_id, seq), ()))
+    return wristband_statement(source, card, sighted)
 
 
 def _missing_text(device: Device, statement: AccountStatement) -> str:

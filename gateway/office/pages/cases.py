@@ -10,7 +10,7 @@ import trio
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.replica import Replica
-from gateway.office.text.cases import decision_lines, describe_operation, top_up_note
+from gateway.office.text.cases import balance_notes, decision_lines, describe_operation, top_up_note
 from gateway.office.text.cases_find import search_top_ups
 from gateway.office.text.cases_json import Fields, cases_document, history_document, tap_fields
 from mesh.core.kinds import Role
@@ -33,7 +33,7 @@ from mesh.views.wristbands.cases import (
 from mesh.views.wristbands.number import DIGITS, wristband_number
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
-_WORDING: Final = {"operation": describe_operation, "top_up_note": top_up_note}
+_WORDING: Final = {"operation": describe_operation, "top_up_note": top_up_note, "balance_notes": balance_notes}
 
 routes = Routes()
 

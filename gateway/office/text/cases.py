@@ -55,6 +55,7 @@ def show_lines(document: Fields) -> Iterator[str]:
         state = "was replaced" if case["is_replaced"] else "is blocked" if case["is_blocked"] else "can pay again"
         credited = f", after a credit of {money(case['credited_minor'])}" if case["credited_minor"] else ""
         yield f"Wristband {case['wristband']} {state}. Balance: {money(case['balance_minor'])}{credited}."
+        yield from balance_notes(case, money)
         for start in range(0, len(case["branches"]), _BRANCHES_PER_ROW):
             yield ""
             yield from _branch_table(case["branches"][start : start + _BRANCHES_PER_ROW], money)
@@ -102,10 +103,14 @@ def history_lines(history: Fields) -> Iterator[str]:
     ):
         if history[key]:
             yield f"That includes {money(history[key])} credited for {credit}."
+    yield from balance_notes(history, money)
     rows = [_history_row(tap, money) for tap in history["taps"]]
     yield ""
     yield from format_table([("Tap", "Time", "Device", "Type", "Amount", "Chip balance"), *rows], "<<<<>><")
     yield ""
+    if adjustments := [_adjustment_row(one, money) for one in history["adjustments"]]:
+        yield from format_table([("Time", "Device", "Adjustment", "Amount", "Note"), *adjustments], "<<<><")
+        yield ""
     if payouts := [_payout_row(payout, money) for payout in history["payouts"]]:
         yield from format_table([("Payout", "Time", "Manager", "Type", "Amount", "State"), *payouts], "<<<<><")
         yield ""
@@ -114,6 +119,18 @@ def history_lines(history: Fields) -> Iterator[str]:
     yield "To credit purchases that were not the guest's, or a missing top-up, run at the office:"
     yield f"  tapmesh cases resolve {number} credit --from TAP"
     yield f"  tapmesh cases credit-top-up {number} AMOUNT --till NAME"
+
+
+def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
+    if account["has_missing_taps"]:
+        yield f"Some taps are missing, so the balance may change. Without them it is {money(account['posted_minor'])}."
+    if account["unconfirmed_minor"]:
+        yield f"The wristband shows a further credit of {money(account['unconfirmed_minor'])}, which is not confirmed."
+
+
+def _adjustment_row(one: Fields, money: _Money) -> tuple[str, ...]:
+    time = _time(one["time_ms"], "%Y-%m-%d %H:%M:%S")
+    return time, one["device"], one["description"], money(one["amount_minor"]), one["note"]
 
 
 def _payout_row(payout: Fields, money: _Money) -> tuple[str, ...]:
@@ -134,7 +151,7 @@ def _history_row(tap: Fields, money: _Money) -> tuple[str, ...]:
         *(tap["name"], _time(tap["time_ms"], "%Y-%m-%d %H:%M:%S"), tap["device"], describe_operation(tap)),
         money(tap["amount_minor"]),
         "" if tap["balance_minor"] is None else money(tap["balance_minor"]),
-        ", ".join(filter(None, notes)),
+        ", ".join(filter(None, (tap["products"], *notes))),
     )
 
 
@@ -320,6 +337,8 @@ def _time(time_ms: int | None, pattern: str) -> str:
 
 
 def describe_operation(tap: Fields) -> str:
+    if tap.get("is_top_up_correction") and not tap["is_top_up_void"]:
+        return "top-up correction"
     if tap.get("is_credit"):
         return "credit without receipt"
     return operation_label(Operation[tap["operation"].upper()], is_void=tap.get("is_top_up_void", False))

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
+from mesh.entries.manager_adjustment import Reason
 from mesh.entries.transaction import Transaction
 from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
 from mesh.views.reports.top_up_search import TopUpMatches
@@ -22,11 +23,15 @@ from mesh.views.wristbands.cases import (
     read_entry,
 )
 from mesh.views.wristbands.evidence import DoubleSpendProof
+from mesh.views.wristbands.movement_text import describe_items, describe_movement
+from mesh.views.wristbands.movements import Activity, Movement, account_history
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.other_hands import list_taps
 from mesh.views.wristbands.payouts import SignedPayout
+from mesh.views.wristbands.statement import AccountStatement, wristband_statement
 
 Fields: TypeAlias = dict[str, Any]
+_NO_ORDER: Final[Fields] = {"products": "", "is_top_up_correction": False}
 
 
 def cases_document(source: CaseSource, cases: Iterable[DoubleSpendCase]) -> Fields:
@@ -34,14 +39,51 @@ def cases_document(source: CaseSource, cases: Iterable[DoubleSpendCase]) -> Fiel
 
 
 def history_document(source: CaseSource, card: bytes) -> Fields:
-    account = source.account(card)
+    account, statement, movements = account_history(source, card)
+    orders = {tap: _order_fields(movement, tap) for movement in movements for tap in movement.taps}
     return {
         **_currency_fields(source),
         **_account_fields(card, account),
+        **_balance_fields(account, statement),
         "reimbursed_minor": sum(credit.amount_minor for credit in account.borne if not credit.is_top_up),
         "cases": [case.id for case in cases_of(source, card)],
-        "taps": [tap_fields(tap, account) for tap in list_taps(source, card)],
+        "taps": [tap_fields(tap, account) | orders.get(tap.transaction, _NO_ORDER) for tap in list_taps(source, card)],
+        "adjustments": [_adjustment_fields(one) for one in movements if isinstance(one.activity, Reason)],
         "payouts": [_payout_fields(source, payout) for payout in account.payouts],
+    }
+
+
+def _balance_fields(account: WristbandAccount, statement: AccountStatement) -> Fields:
+    """Unlike a guest, the office also sees an overdraft."""
+    return {
+        "balance_minor": statement.owed_minor or min(0, statement.balance_minor),
+        "posted_minor": account.balance_minor,
+        "has_missing_taps": statement.has_gaps,
+        "unconfirmed_minor": statement.unconfirmed_minor,
+    }
+
+
+def _read_balance(source: CaseSource, card: bytes) -> Fields:
+    wristbands = source.wristband_source()
+    return _balance_fields(wristbands.cards.account(card), wristband_statement(wristbands, card))
+
+
+def _order_fields(movement: Movement, tap: Transaction) -> Fields:
+    first = movement.taps[0]
+    return {
+        "products": str(describe_items(movement)) if tap == first else "Further payment for the same order",
+        "is_top_up_correction": movement.activity is Activity.TOP_UP_CORRECTION,
+    }
+
+
+def _adjustment_fields(movement: Movement) -> Fields:
+    return {
+        "reason": movement.activity.name.lower(),
+        "description": str(describe_movement(movement)),
+        "time_ms": movement.time_ms,
+        "device": movement.place,
+        "amount_minor": movement.delta_minor,
+        "note": movement.note,
     }
 
 
@@ -62,6 +104,7 @@ def search_document(source: CaseSource, matches: TopUpMatches, history: Fields |
     top_ups = [
         {
             **_account_fields(match.card, source.account(match.card)),
+            **_read_balance(source, match.card),
             "till": match.till,
             "time_ms": match.time_ms,
             "amount_minor": match.amount_minor,
@@ -104,7 +147,7 @@ def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
     return {
         **_identity_fields(case.card, case.conflict.consumed),
         **case.risk._asdict(),
-        "balance_minor": case.account.balance_minor,
+        **_read_balance(source, case.card),
         "credited_minor": case.credited_minor,
         "is_blocked": case.is_blocked,
         "is_replaced": case.is_replaced,

@@ -153,6 +153,10 @@ class WristbandAccounts:
         transactions = self._transactions(wristband)
         return transactions, self._compute_postings(wristband, transactions)
 
+    def aborted_by(self, record: bytes) -> set[bytes]:
+        """Return the log keys of the devices whose trusted aborts name the record with this hash prefix."""
+        return ledger.aborted_by(record, self._logs.contexts, self._ingest.aborts)
+
     def disputed(self) -> list[bytes]:
         """Return the sorted ids of the wristbands that may have a case. This scans all taps for gaps."""
         with_gaps = self._rows.unexplained_cards(BLANK, MOVED_AWAY, ENTRY_SEQ_MAX)

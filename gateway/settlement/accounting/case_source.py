@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import cache, cached_property
 
 from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import RECORD_BYTES
+from mesh.views.membership.devices import DevicesView
+from mesh.views.register.sales import product_names
 from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.witnesses import WristbandSource
 
 
 class LedgerCases:
     def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
-        self._rows, self._accounts = rows, accounts
+        self._rows, self._logs, self._accounts = rows, logs, accounts
+        self._product_names = product_names(logs.catalogue.known())
         self.root, self.document = logs.root, logs.document.document
         self._geneses = {log.number: log.genesis for log in logs.by_id.values()}
 
@@ -33,5 +42,51 @@ class LedgerCases:
     def genesis(self, log: int) -> Genesis:
         return self._geneses[log]
 
-    def entries_at(self, log: int, seq: int) -> Iterable[Entry]:
-        return (decode_entry(data) for _, data in self._rows.entries(log, seq, seq))
+    def entries_at(self, log: int, seq: int, last_seq: int | None = None) -> Iterable[Entry]:
+        return (decode_entry(data) for _, data in self._rows.entries(log, seq, last_seq or seq))
+
+    def product_name(self, catalogue: bytes, product: int) -> str:
+        return self._product_names(catalogue, product)
+
+    def wristband_source(self) -> WristbandSource:
+        wristbands = _LedgerWristbands(self._rows, self._logs, self._accounts)
+        return WristbandSource(wristbands, self.devices, wristbands.load_tap)
+
+    @cached_property
+    def devices(self) -> DevicesView:
+        """Includes the devices that never synced, from the managers' logs."""
+        devices = DevicesView(self.root)
+        for genesis in self._geneses.values():
+            devices.add(genesis.certificate)
+        for _, entry in self._logs.manager_entries({Kind.DEVICE}):
+            devices.fold(entry.body)
+        return devices
+
+
+class _LedgerWristbands:
+    """The ledger as `mesh.views.wristbands.witnesses.Wristbands`. Valid until the ledger changes."""
+
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
+        self._rows, self._logs, self._accounts, self.trust = rows, logs, accounts, logs.trust
+        self._history, self.load_tap = cache(accounts.history), cache(logs.tap)
+
+    def account(self, card: bytes) -> WristbandAccount:
+        return self._history(card)[1].account
+
+    def predecessors(self, card: bytes) -> list[WristbandAccount]:
+        if all(tx.operation != Operation.REISSUE for tx in self.account(card).counted):
+            return []
+        return ReissueTracker(self._rows, self._logs, ()).predecessors(card, self.account)
+
+    def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
+        return [(tx, self.load_tap(tx).written[:RECORD_BYTES]) for tx in self._history(card)[0]]
+
+    def trusted_records(self, card: bytes) -> set[bytes]:
+        return {
+            written
+            for tx, written in self.taps(card)
+            if tx.operation != MOVED_AWAY and not self._logs.contexts[tx.log].is_contested(tx.seq, tx.entry_id)
+        }
+
+    def given_up_by(self, written: bytes) -> set[bytes]:
+        return self._accounts.aborted_by(written)

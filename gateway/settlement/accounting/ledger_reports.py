@@ -304,6 +304,6 @@ class LedgerReports:
     def vouchers_used_twice(self) -> list[results.ReusedVoucher]:
         return closing.vouchers_used_twice(self._rows, self._logs)
 
-    def missing_taps(self, cards_max: int) -> list[results.MissingTaps]:
-        """Infer the taps whose entries have not arrived from the gaps of up to `cards_max` wristbands."""
-        return find_missing_taps(self._rows, self._logs, self._ingest.aborts, cards_max)
+    def missing_taps(self) -> list[results.MissingTaps]:
+        """Infer the taps whose entries have not arrived from the gaps of all wristbands."""
+        return find_missing_taps(self._rows, self.cases())

@@ -151,7 +151,7 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
             }
             for loss in ledger.reports.losses()[:LISTED_MAX]
         ],
-        "missing": [asdict(taps) for taps in ledger.reports.missing_taps(LISTED_MAX)],
+        "missing": [asdict(taps) for taps in ledger.reports.missing_taps()],
         "borne": [
             {
                 "card": reimbursement.card.hex(),

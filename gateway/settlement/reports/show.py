@@ -53,7 +53,7 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
         format_section("Double spends", incidents.case_lines(conflicts, money)),
         format_section("Losses and amounts in suspense", incidents.loss_lines(ledger.reports.losses(), money)),
         format_section("Reimbursed by the venue", incidents.reimbursement_lines(reimbursements, money)),
-        format_section("Taps not synced", incidents.missing_tap_lines(ledger.reports.missing_taps(LISTED_MAX), money)),
+        format_section("Taps not synced", incidents.missing_tap_lines(ledger.reports.missing_taps(), money)),
         format_section(
             "Vouchers used more than once", incidents.voucher_lines(ledger.reports.vouchers_used_twice(), money)
         ),

@@ -11,7 +11,7 @@ from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.amount_table import MoneyFormat
-from gateway.settlement.reports.report import LISTED_MAX, total_risk
+from gateway.settlement.reports.report import total_risk
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.formatting.table import format_section, format_table, join_sections
@@ -91,7 +91,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     risk, accounts = total_risk(ledger, totals, ledger.reports.conflicts(ENTRY_SEQ_MAX)), totals.accounts
     all_balances = ledger.reports.wristband_balances()
     balances = [balance for balance in all_balances.values() if balance > 0]
-    untrusted_minor, missing = ledger.reports.untrusted_top_ups(), ledger.reports.missing_taps(LISTED_MAX)
+    untrusted_minor, missing = ledger.reports.untrusted_top_ups(), ledger.reports.missing_taps()
     by_state = Counter[PayoutState]()
     for payout in ledger.payouts.all():
         by_state[payout.state] += payout.body.amount_minor

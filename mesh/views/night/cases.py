@@ -7,7 +7,7 @@ from functools import cache
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
-from mesh.entries.tap_body import decode_tap
+from mesh.entries.tap_body import TapBody, decode_tap
 from mesh.entries.transaction import Transaction
 from mesh.remedies import advise
 from mesh.views.config.document import VenueConfig
@@ -15,11 +15,13 @@ from mesh.views.night.holdings import Holdings
 from mesh.views.night.remedies import Remedies
 from mesh.views.night.report import Case, CaseTap, Problem, Severity
 from mesh.views.night.wording import Wording
+from mesh.views.register.sales import product_names
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.cases import DoubleSpendCase, find_cases, read_entry
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.witnesses import WristbandSource
 
 
 class _EntryNotStored(Exception):
@@ -33,6 +35,7 @@ class HeldCases:
         self.root = holdings.views.root
         self._holdings, self._cards = holdings, holdings.views.cards
         self._log_ids = self._cards.log_ids()
+        self._product_names = product_names(holdings.views.catalogue.known())
         self._proven = cache(lambda: [tap.entry for proof in proofs() for tap in proof.taps])
 
     def document(self) -> VenueConfig | None:
@@ -56,16 +59,26 @@ class HeldCases:
             return True
 
     def _record_consumed(self, transaction: Transaction) -> bytes:
-        if (entry := read_entry(self, transaction)) is None:
+        if (tap := self._load_tap(transaction)) is None:
             raise _EntryNotStored
-        return record_consumed(decode_tap(entry.body), transaction)
+        return record_consumed(tap, transaction)
+
+    def _load_tap(self, transaction: Transaction) -> TapBody | None:
+        entry = read_entry(self, transaction)
+        return None if entry is None else decode_tap(entry.body)
+
+    def wristband_source(self) -> WristbandSource:
+        return WristbandSource(self._cards, self._holdings.views.devices, self._load_tap)
+
+    def product_name(self, catalogue: bytes, product: int) -> str:
+        return self._product_names(catalogue, product)
 
     def genesis(self, log: int) -> Genesis:
         return self._holdings.geneses[self._log_ids[log]]
 
-    def entries_at(self, log: int, seq: int) -> Iterable[Entry]:
+    def entries_at(self, log: int, seq: int, last_seq: int | None = None) -> Iterable[Entry]:
         log_id = self._log_ids[log]
-        for batch in self._holdings.batches(log_id, seq, seq):
+        for batch in self._holdings.batches(log_id, seq, last_seq or seq):
             yield from map(decode_entry, batch.entries)
         yield from (entry for entry in self._proven() if (entry.log_id, entry.seq) == (log_id, seq))
 

@@ -25,6 +25,8 @@ from mesh.remedies import ListCases, Refusal, ShowWristband, option
 from mesh.views.config.document import VenueConfig
 from mesh.views.wristbands.account import (
     ConflictBranches,
+    Reimbursement,
+    SignedAdjustment,
     SignedDecision,
     WristbandAccount,
     index_by_record_read,
@@ -38,6 +40,7 @@ from mesh.views.wristbands.reimbursements import credits_for, net_debit
 from mesh.views.wristbands.reissues import conflicting_reissues, outgoing_reissues, record_after_reissue
 from mesh.views.wristbands.risk import Risk, assess_wristband
 from mesh.views.wristbands.top_up_voids import is_top_up_void
+from mesh.views.wristbands.witnesses import WristbandSource
 
 _ID_SUFFIX_DIGITS: Final = 8
 _BRANCH_NAME_DIGITS: Final = 6
@@ -74,8 +77,13 @@ class CaseSource(Protocol):
 
     def genesis(self, log: int) -> Genesis: ...
 
-    def entries_at(self, log: int, seq: int) -> Iterable[Entry]:
-        """Return the stored entries at a position. A forked log has several."""
+    def entries_at(self, log: int, seq: int, last_seq: int | None = None) -> Iterable[Entry]:
+        """Return the stored entries at a position, or from there to `last_seq`. A forked log has several at each."""
+
+    def wristband_source(self) -> WristbandSource: ...
+
+    def product_name(self, catalogue: bytes, product: int) -> str:
+        """Return a product's name in the price list with this digest; empty if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +238,9 @@ def build_case(
     return DoubleSpendCase(card, conflict, account, tuple(branches), *find_resolution(account, conflict), risk)
 
 
-def read_entry(source: CaseSource, position: Transaction | SignedDecision) -> Entry | None:
+def read_entry(
+    source: CaseSource, position: Transaction | SignedDecision | SignedAdjustment | Reimbursement
+) -> Entry | None:
     entries = source.entries_at(position.log, position.seq)
     return next((entry for entry in entries if entry.id.startswith(position.entry_id)), None)
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from mesh.core.tables import Table
+from mesh.entries.manager_adjustment import Reason
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
@@ -52,7 +53,14 @@ def find_predecessors(
 
 def paid_before_reissue_minor(predecessors: Iterable[WristbandAccount]) -> int:
     """Sum the money that was both paid out and moved on, by an office and a till that did not know of each other."""
-    return sum(min(paid_out_minor(old.payouts), max(0, -old.balance_minor)) for old in predecessors)
+    return sum(min(_disposed_minor(old), max(0, -old.balance_minor)) for old in predecessors)
+
+
+def _disposed_minor(account: WristbandAccount) -> int:
+    """Sum what was paid out or expired. Adjustments are left out where a double spend may explain the overdraft."""
+    bodies = [] if account.conflicts else [signed.body for signed in account.adjustments]
+    closing = (one.wristband_minor for one in bodies if one.reason in {Reason.PAID_BY_HAND, Reason.EXPIRY})
+    return paid_out_minor(account.payouts) + max(0, -sum(closing))
 
 
 def find_duplicate_reissues(

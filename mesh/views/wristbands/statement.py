@@ -1,8 +1,7 @@
-"""A wristband's account statement, with provisional debits for taps whose entries are missing.
+"""A wristband's balance and what is uncertain about it, for tills, the office, the guest page and payouts.
 
 A failed reader may lose the entries of its last taps, but the records that it signed remain on the wristbands, and
-their amounts can be reconstructed (:mod:`mesh.views.wristbands.gaps`). For each record that was seen without a trusted
-entry:
+their amounts can be reconstructed (:mod:`mesh.views.wristbands.gap_search`). For each gap that no adjustment fills:
 
 * The amount is debited provisionally, until the entry arrives.
 * Nothing is debited if the writer aborted the tap, because the guest was not served.
@@ -25,19 +24,20 @@ from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
 from mesh.entries.case_decision import CaseAction
+from mesh.entries.manager_adjustment import Reason
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.disputes import disputes_missing_writes
 from mesh.views.wristbands.evidence import is_tap
-from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_fall, gap_ending_at, known_record, record_before
+from mesh.views.wristbands.gap_search import HistoryGap, search_history
+from mesh.views.wristbands.gaps import Gap
 from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
-from mesh.views.wristbands.reissues import outgoing_reissues
+from mesh.views.wristbands.reissues import outgoing_reissues, paid_before_reissue_minor
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.view import WristbandsView
-from mesh.views.wristbands.witnesses import WitnessedRecord as WitnessedRecord  # noqa: PLC0414 (a public name)
+from mesh.views.wristbands.witnesses import WitnessedRecord, Wristbands, WristbandSource
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +64,21 @@ class AccountStatement:
     """The amount that a till may reissue onto another wristband now."""
     available_minor: int = 0
     """The same amount, but negative if more than that has been spent, moved or paid out."""
+    paid_before_minor: int = 0
+    """What an offline till moved here, although the office had paid it out for the previous wristband."""
+    unposted_minor: int = 0
+    """The net amount that the gaps add to the posted balance; negative for spending."""
+    unconfirmed_minor: int = 0
+    """The net credit that only unproven records show. It is not owed until an entry or a manager confirms it."""
+
+    @property
+    def owed_minor(self) -> int:
+        """The balance to show and to pay out. It is never negative: the venue bears an overdraft."""
+        return max(0, self.movable_minor - self.paid_before_minor)
+
+    @property
+    def has_gaps(self) -> bool:
+        return bool(self.missing or self.provisional_minor)
 
     @property
     def unclear(self) -> int:
@@ -95,70 +110,71 @@ def missing_writes(cards: WristbandsView, card: bytes) -> list[TapRef]:
     return [cards.ref(card, txn) for consumed, txn in sorted(by_consumed.items()) if consumed not in written]
 
 
-def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[WitnessedRecord]) -> AccountStatement:
-    """Compute the statement of the wristband `card`.
+def wristband_statement(source: WristbandSource, card: bytes, seen: Iterable[bytes] = ()) -> AccountStatement:
+    """Compute the statement of the wristband `card`. `seen` are records that were read from its chip."""
+    return account_statement(source.cards, card, source.witnesses(card, seen))
 
-    `witnesses` are the records read by the taps from :func:`missing_writes`, and any others that the wristband had.
-    """
-    taps, trusted = cards.taps(card), cards.trusted_records(card)
-    logged = {written for txn, written in taps if txn.operation != MOVED_AWAY}
-    signers, events = dict[bytes, bytes | None](), {decode_record(written).event for _, written in taps if witnesses}
-    for witness in witnesses:
-        data = witness.sealed[:RECORD_BYTES]
-        if decode_record(data).event in events:  # An unverified record may be forged.
-            signers[data] = None if data in logged else signers.get(data) or witness.log_key
-    known = {data: known_record(decode_record(data)) for data in trusted | signers.keys()} if signers else {}
-    account = cards.account(card)
-    disputed = _disputed_records(account, [known[data] for data in signers.keys() - trusted], known.values())
-    disputes_all = disputes_missing_writes(account)
-    provisional, withheld, missing, forgiven = list[int](), list[int](), list[MissingWrite](), 0
-    for data in sorted(signers.keys() - trusted):
-        gap, writer = gap_ending_at(known[data], list(known.values())), signers[data]
-        is_aborted = _is_aborted_write(data, writer, cards.given_up_by(known[data].hash))
-        if is_aborted and gap.writes == 1:
+
+def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[WitnessedRecord]) -> AccountStatement:
+    """Like :func:`wristband_statement`, for records that are already loaded and verified."""
+    account, gaps = cards.account(card), list(search_history(cards, card, witnesses, trusted_only=True))
+    provisional, withheld, missing = list[int](), list[int](), list[MissingWrite]()
+    for gap in gaps:
+        if gap.is_filled or gap.is_disputed or _is_lone_abort(gap):
             continue
-        fall = balance_fall(known[data], known.values())
-        is_signed_credit = writer is not None and fall < 0
-        if known[data].hash in disputed or (disputes_all and not is_signed_credit):
-            forgiven += max(0, fall)
-        elif is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
-            missing.append(MissingWrite(data, gap, is_untrusted=data in logged))
-            withheld.append(max(0, fall) if data in logged else fall)  # An untrusted top-up pays for nothing.
+        spent, credited = gap.amounts.spent_minor, gap.amounts.credited_minor
+        if gap.is_aborted or gap.is_untrusted or gap.witness.log_key is None or spent is None or credited is None:
+            fall = gap.posted_minor - gap.change_minor
+            missing.append(MissingWrite(gap.witness.sealed[:RECORD_BYTES], gap.amounts, gap.is_untrusted))
+            withheld.append(max(0, fall) if gap.is_untrusted else fall)  # An untrusted top-up pays for nothing.
         else:
-            provisional += [gap.spent_minor, -gap.credited_minor]
-    newest, provisional_minor = _newest(logged | signers.keys()), _net_of_credited(provisional, account)
-    movable = balance = account.balance_minor - provisional_minor
+            provisional += [spent + min(0, gap.posted_minor), max(0, gap.posted_minor) - credited]
+    shown = {gap.witness.sealed[:RECORD_BYTES] for gap in gaps}
+    newest = _newest(shown.union(written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY))
+    provisional_minor, withheld_minor = _net_of_credited(provisional, account), _net_of_credited(withheld, account)
+    proven = balance = account.balance_minor - provisional_minor
     if missing:
-        moved = sum(reissue.amount_minor for reissue in outgoing_reissues(account)) + paid_out_minor(account.payouts)
-        restored = forgiven + sum(credit.amount_minor for credit in account.borne)
-        unspent = balance - max(0, _net_of_credited(withheld, account))
-        movable = min(unspent, known[_newest(known)].balance + restored - moved)
-    movable += _rejected_replacements_minor(cards, card) - _spent_from_untrusted_reissues(cards, card)
-    available = movable - in_doubt_minor(account.payouts)
-    movable = max(0, available) if newest else 0
-    return AccountStatement(balance, provisional_minor, tuple(missing), newest, movable, available)
+        on_chip = decode_record(_newest(shown | cards.trusted_records(card))).balance
+        proven = min(balance - max(0, withheld_minor), on_chip + _not_on_chip_minor(account, gaps))
+    available = proven + _rejected_replacements_minor(cards, card) - _spent_from_untrusted_reissues(cards, card)
+    available -= in_doubt_minor(account.payouts)
+    return AccountStatement(
+        balance,
+        provisional_minor,
+        tuple(missing),
+        newest,
+        movable_minor=max(0, available) if newest else 0,
+        available_minor=available,
+        paid_before_minor=paid_before_reissue_minor(cards.predecessors(card)),
+        unposted_minor=proven - account.balance_minor,
+        unconfirmed_minor=max(0, -withheld_minor),
+    )
 
 
-def _disputed_records(
-    account: WristbandAccount, unposted: Collection[KnownRecord], known: Collection[KnownRecord]
-) -> set[bytes]:
-    """Return the disputed records, and the unposted ones that follow them or do not lead to the guest's last tap."""
-    disputed, parents = set(account.disputed), {txn.written: txn.consumed for txn in account.history}
-    for decision in (signed.body for signed in account.decisions):
-        if decision.kept and decision.kept == decision.consumed and not decision.own:
-            own, ancestor = set[bytes](), decision.kept
-            while ancestor not in own:
-                own.add(ancestor)
-                ancestor = parents.get(ancestor, ancestor)
-            disputed.update(record.hash for record in unposted if record.hash not in own)
-    own_writes = {record for signed in account.decisions for record in signed.body.own}
-    for record in sorted(unposted, key=lambda record: record.seq) if disputed else ():
-        if record_before(record, known).hash in disputed and record.hash not in own_writes:
-            disputed.add(record.hash)
-    return disputed
+def direct_amounts(account: WristbandAccount) -> list[int]:
+    """Return the amounts of the adjustments that stand for no tap, so that the chip's balance lacks them."""
+    bodies = (signed.body for signed in account.adjustments)
+    return [one.wristband_minor for one in bodies if one.reason not in {Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP}]
 
 
-def _rejected_replacements_minor(cards: WristbandsView, card: bytes) -> int:
+def _is_lone_abort(gap: HistoryGap) -> bool:
+    """Return True if the last write was aborted, and the records prove no other."""
+    return gap.is_aborted and gap.amounts.writes == 1
+
+
+def _not_on_chip_minor(account: WristbandAccount, gaps: Sequence[HistoryGap]) -> int:
+    """Return an upper bound on the net amount by which the account exceeds its newest record for known reasons."""
+    moved = sum(reissue.amount_minor for reissue in outgoing_reissues(account)) + paid_out_minor(account.payouts)
+    disputed = (gap for gap in gaps if gap.is_disputed and not (gap.is_filled or _is_lone_abort(gap)))
+    restored = sum(max(0, -gap.change_minor) for gap in disputed) + sum(credit.amount_minor for credit in account.borne)
+    written_off = sum(gap.posted_minor - gap.change_minor for gap in gaps if gap.is_filled)
+    direct = sum(direct_amounts(account))
+    for_taps = sum(signed.body.wristband_minor for signed in account.adjustments) - direct
+    for_later_taps = max(0, for_taps - sum(gap.posted_minor for gap in gaps))
+    return restored + written_off + direct + for_later_taps - moved
+
+
+def _rejected_replacements_minor(cards: Wristbands, card: bytes) -> int:
     """Sum the accounts that stay blocked because a manager unblocked another reissue of this one.
 
     Their money cannot be spent any more, so it is released to a further reissue of the original account.
@@ -175,13 +191,13 @@ def _rejected_replacements_minor(cards: WristbandsView, card: bytes) -> int:
     return sum(cards.account(replacement).balance_minor for replacement in blocked)
 
 
-def _spent_from_untrusted_reissues(cards: WristbandsView, card: bytes) -> int:
+def _spent_from_untrusted_reissues(cards: Wristbands, card: bytes) -> int:
     """Sum the overdrafts of the replacements whose reissue has become invalid, so that this account regained it."""
     invalid = [txn for txn in cards.account(card).uncounted if txn.operation == MOVED_AWAY]
     return sum(max(0, -cards.account(new).balance_minor) for new in set(_replacements(cards, card, invalid)))
 
 
-def _replacements(cards: WristbandsView, card: bytes, reissues: Collection[Transaction]) -> list[bytes]:
+def _replacements(cards: Wristbands, card: bytes, reissues: Collection[Transaction]) -> list[bytes]:
     return [decode_record(written).card for txn, written in cards.taps(card) if txn in reissues] if reissues else []
 
 
@@ -193,10 +209,3 @@ def _net_of_credited(debits: Sequence[int], account: WristbandAccount) -> int:
 
 def _newest(records: Iterable[bytes]) -> bytes:
     return max(records, key=lambda data: (decode_record(data).seq, data), default=b"")
-
-
-def _is_aborted_write(record: bytes, writer: bytes | None, aborting_keys: Collection[bytes]) -> bool:
-    """Return True if the record's writer is among the devices whose aborts name it."""
-    if writer is None:
-        return any(is_writer(record, key_id(key)) for key in aborting_keys)
-    return writer in aborting_keys
