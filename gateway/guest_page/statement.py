@@ -58,6 +58,7 @@ class GuestLedger(VenueLedger):
         self.last_seqs = {log.number: log.highest_head().head_seq for log in logs}
         self._cases = self.reports.cases()
         self._cases.devices = holdings.views.devices
+        self._ingest.sightings.cards()  # Loaded here, so that no request waits for them.
 
     def statement(self, wristband: bytes) -> Statement | None:
         """Return None if the wristband has no taps."""

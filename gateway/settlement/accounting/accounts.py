@@ -153,6 +153,10 @@ class WristbandAccounts:
         transactions = self._transactions(wristband)
         return transactions, self._compute_postings(wristband, transactions)
 
+    def seen_records(self, wristband: bytes) -> list[bytes]:
+        """Return the records that tills have logged because they could not explain them."""
+        return self._ingest.sightings.records(wristband)
+
     def aborted_by(self, record: bytes) -> set[bytes]:
         """Return the log keys of the devices whose trusted aborts name the record with this hash prefix."""
         return ledger.aborted_by(record, self._logs.contexts, self._ingest.aborts)

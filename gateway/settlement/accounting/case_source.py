@@ -48,16 +48,21 @@ class LedgerCases:
     def product_name(self, catalogue: bytes, product: int) -> str:
         return self._product_names(catalogue, product)
 
-    def wristband_source(self) -> WristbandSource:
+    def wristband_source(self, devices: DevicesView | None = None) -> WristbandSource:
         wristbands = _LedgerWristbands(self._rows, self._logs, self._accounts)
-        return WristbandSource(wristbands, self.devices, wristbands.load_tap)
+        return WristbandSource(wristbands, devices or self.devices, wristbands.load_tap)
 
-    @cached_property
-    def devices(self) -> DevicesView:
-        """Includes the devices that never synced, from the managers' logs."""
+    def authors(self) -> DevicesView:
+        """Return the devices that have a log here."""
         devices = DevicesView(self.root)
         for genesis in self._geneses.values():
             devices.add(genesis.certificate)
+        return devices
+
+    @cached_property
+    def devices(self) -> DevicesView:
+        """Includes the devices that never synced, for which the managers' logs are read."""
+        devices = self.authors()
         for _, entry in self._logs.manager_entries({Kind.DEVICE}):
             devices.fold(entry.body)
         return devices
@@ -87,6 +92,9 @@ class _LedgerWristbands:
             for tx, written in self.taps(card)
             if tx.operation != MOVED_AWAY and not self._logs.contexts[tx.log].is_contested(tx.seq, tx.entry_id)
         }
+
+    def seen_records(self, card: bytes) -> list[bytes]:
+        return self._accounts.seen_records(card)
 
     def given_up_by(self, written: bytes) -> set[bytes]:
         return self._accounts.aborted_by(written)

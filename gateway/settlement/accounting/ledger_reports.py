@@ -306,4 +306,4 @@ class LedgerReports:
 
     def missing_taps(self) -> list[results.MissingTaps]:
         """Infer the taps whose entries have not arrived from the gaps of all wristbands."""
-        return find_missing_taps(self._rows, self.cases())
+        return find_missing_taps(self._rows, self.cases(), self._ingest.sightings.cards())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Final
 
 from gateway.settlement.accounting.case_source import LedgerCases
@@ -17,11 +18,12 @@ _NO_OPERATION: Final = -1
 """The operation of no transaction, so that none is ignored."""
 
 
-def find_missing_taps(rows: LedgerRows, cases: LedgerCases) -> list[MissingTaps]:
+def find_missing_taps(rows: LedgerRows, cases: LedgerCases, sighted: Iterable[bytes]) -> list[MissingTaps]:
     """Summarise the open gaps of all wristbands by writing device. An unknown device has an empty name."""
     gaps: defaultdict[str, list[Gap]] = defaultdict(list)
-    for wristband in rows.prefetch_taps(rows.unexplained_cards(BLANK, _NO_OPERATION, ENTRY_SEQ_MAX)):
-        source = cases.wristband_source()
+    wristbands, authors = {*rows.unexplained_cards(BLANK, _NO_OPERATION, ENTRY_SEQ_MAX), *sighted}, cases.authors()
+    for wristband in rows.prefetch_taps(sorted(wristbands)):
+        source = cases.wristband_source(authors)
         for gap in find_gaps(source.cards, wristband, source.witnesses(wristband)):
             if not (gap.is_cancelled or gap.is_untrusted):
                 gaps[" or ".join(sorted({writer.name for writer in gap.witness.writers}))].append(gap.amounts)

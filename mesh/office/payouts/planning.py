@@ -23,10 +23,11 @@ from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, a
 from mesh.views.adjusting import TapSearch
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
+from mesh.views.missing_taps import ReadEntry
 from mesh.views.night.completeness import awaited_devices, measure_nights
 from mesh.views.night.holdings import Holdings, has_ledger
 from mesh.views.night.nights import find_nights
-from mesh.views.payable import HOLD_TEXTS, Hold, Payable, ReadEntry, assess_payable
+from mesh.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
 
 _NAMES_SHOWN_MAX: Final = 10
 

@@ -26,6 +26,7 @@ class Wristbands(Protocol):
     def predecessors(self, card: bytes) -> list[WristbandAccount]: ...
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]: ...
     def trusted_records(self, card: bytes) -> set[bytes]: ...
+    def seen_records(self, card: bytes) -> list[bytes]: ...
     def given_up_by(self, written: bytes) -> Collection[bytes]: ...
 
 
@@ -66,12 +67,12 @@ class WristbandSource(NamedTuple):
     """Returns None if the entry is not stored."""
 
     def witnesses(self, card: bytes, seen: Iterable[bytes] = ()) -> list[WitnessedRecord]:
-        """Return the records without a trusted entry that any tap consumed, and the `seen` ones."""
+        """Return the records without a trusted entry that any tap consumed, those that tills logged, and `seen`."""
         taps = {txn: tap for txn in witnessing_taps(self.cards, card) if (tap := self.load_tap(txn)) is not None}
         virtual = {record_after_reissue(tap.about) for txn, tap in taps.items() if txn.operation == MOVED_AWAY}
         records = {txn: tap.about if txn.operation == MOVED_AWAY else tap.witness for txn, tap in taps.items()}
         consumed = [self.verify(record, txn) for txn, record in records.items() if record not in virtual]
-        return [*consumed, *map(self.verify, seen)]
+        return [*consumed, *map(self.verify, (*self.cards.seen_records(card), *seen))]
 
     def verify(self, sealed: bytes, tap: Transaction | None = None) -> WitnessedRecord:
         if (signer := self.devices.sealer(sealed)) is not None:
