@@ -95,17 +95,22 @@ class GuestEvent(ExitStack):
         band.issue(self.till, amount_minor)
         return band
 
-    def order(self, band, *items):
+    def order(self, band, *items, paid_first=()):
+        """`paid_first` has the wristband and amount of each earlier payment. `band` pays the rest."""
         lines = tuple(
             OrderLine(LineKind.GOODS, one.number, count, one.price_minor, 0, 0, None, count * one.price_minor, None)
             for one, count in items
         )
         order = Order(decode_catalogue(PRICES).digest, 0, 0, self.bar.time_ms, lines)
         nonce, total = self.bar.head_id[:16], sum(line.gross_minor for line in lines)
-        tap = band.tap(self.bar, Operation.SALE, total, tap_id=derive_tap_id(nonce, order, 0))
-        tender = Tender(PaymentMethod.WRISTBAND, total, tap.tap_id)
-        self.bar.append(Kind.SALE, SaleBody(self.bar.head_seq, nonce, order, (tender,)).encode())
-        return tap
+        payments = [*paid_first, (band, total - sum(amount for _, amount in paid_first))]
+        taps = [
+            payer.tap(self.bar, Operation.SALE, amount, tap_id=derive_tap_id(nonce, order, index))
+            for index, (payer, amount) in enumerate(payments)
+        ]
+        tenders = tuple(Tender(PaymentMethod.WRISTBAND, tap.amount_minor, tap.tap_id) for tap in taps)
+        self.bar.append(Kind.SALE, SaleBody(self.bar.head_seq, nonce, order, tenders).encode())
+        return taps[-1]
 
     def close_night(self):
         for log in [log for log in self.logs if log in {self.till, self.bar}]:

@@ -26,7 +26,7 @@ from mesh.errors import PeerError
 from mesh.limits import ENTRY_KIND_MAX
 from mesh.shell.archive.container import BadArchive
 from mesh.shell.archive.logs import archived_log_ids, read_log
-from mesh.shell.archive.manifest import Manifest, WithheldEntry
+from mesh.shell.archive.manifest import EARLIER_GAPS_MAX, Manifest, WithheldEntry
 from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.device_views import DeviceViews
 
@@ -58,6 +58,7 @@ class ArchiveHoldings:
         self.views = DeviceViews(root, tables=tables)
         self.views.venue = _StatedConfigView(manifest.config)
         self.views.closes.is_inferred = not manifest.has_numbered_nights
+        self.views.closes.gaps_max = None if manifest.has_all_gaps else EARLIER_GAPS_MAX
         self.geneses: dict[bytes, Genesis] = {}
         self.last_ms: dict[bytes, int] = {}
         self.entries = 0

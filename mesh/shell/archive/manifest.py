@@ -17,6 +17,7 @@ from mesh.views.config.document import VenueConfig
 from mesh.views.night.presence import LiveStatus
 
 _Value = TypeVar("_Value")
+EARLIER_GAPS_MAX: Final = 1000
 _SERIAL: Final = re.compile(r"[0-9]{1,50}")
 
 
@@ -49,6 +50,8 @@ class Manifest:
     """The signer's links at that time; None if its program was not running."""
     has_numbered_nights: bool = True
     """False in the archives of 73e99c44, which inferred the nights."""
+    has_all_gaps: bool = True
+    """False in archives up to f832ccff, whose reports examined at most `EARLIER_GAPS_MAX` wristbands with gaps."""
 
     def live_status(self, signer: DeviceCertificate) -> LiveStatus | None:
         """Return as much of the signer's status document as the report needs."""
@@ -74,6 +77,7 @@ def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
     document = {
         "night": manifest.night,
         "numbered_nights": manifest.has_numbered_nights,
+        "all_gaps": manifest.has_all_gaps,
         "unix_ms": manifest.unix_ms,
         "root": root.der,
         "settings": {
@@ -107,7 +111,8 @@ def decode_manifest(document: dict[str, Any]) -> Manifest:
     config = _decode_settings(_field(document, "settings", dict))
     peers = None if document.get("peers") is None else tuple(map(_decode_peer, _field(document, "peers", list)))
     night, unix_ms = _number(document, "night", 1), _number(document, "unix_ms")
-    return Manifest(night, unix_ms, config, tuple(withheld), peers, document.get("numbered_nights") is True)
+    flags = document.get("numbered_nights") is True, document.get("all_gaps") is True
+    return Manifest(night, unix_ms, config, tuple(withheld), peers, *flags)
 
 
 def _decode_peer(peer: object) -> LinkedPeer:

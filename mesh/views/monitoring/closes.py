@@ -58,6 +58,8 @@ class ClosesView:
         self.version = 0
         self.is_inferred = False
         """True for the entries of an archive of 73e99c44, whose nights follow :mod:`mesh.views.night.inferred`."""
+        self.gaps_max: int | None = None
+        """For an archive of an earlier release, the number of wristbands whose gaps its report examined."""
         self._logs: defaultdict[int, set[bytes]] = defaultdict(set)
         self._entries: defaultdict[Kind, defaultdict[int, dict[bytes, Signed[Any]]]]
         self._entries = defaultdict(lambda: defaultdict(dict))

@@ -69,7 +69,7 @@ def find_missing_on_wristbands(
     """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
     unfinished = _unfinished_amounts(holdings.views)
-    for card in sorted(cards):
+    for card in sorted(cards)[: holdings.views.closes.gaps_max]:
         for gap in filter(_lacks_entries, find_gaps(reader.source.cards, card, _proven_records(reader, card))):
             serial, (is_single, debits_minor, credits_minor) = gap.witness.writers[0].serial, _amounts(gap)
             found = missing[serial]

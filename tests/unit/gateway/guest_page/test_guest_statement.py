@@ -1,11 +1,17 @@
 """What the page shows of a wristband, and how current it says that is."""
 
+from dataclasses import replace
+
 import psycopg
 import pytest
 
+from gateway.office.text.cases import history_lines
+from gateway.office.text.cases_json import history_document
 from gateway.settlement.postgres.connection import VenueDatabase
-from mesh.core.kinds import Role
-from tests.support.factory import Wristband
+from mesh.core.kinds import Kind, Operation, Role
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from tests.support.factory import Wristband, seal
 from tests.support.guest_page import BEER, Guest, GuestEvent
 from tests.support.settlement.stores import PostgresLedgers
 
@@ -59,6 +65,50 @@ def test_purchase_at_a_late_bar_is_deducted_once_the_wristband_shows_it(event, g
     event.upload()
     text = guest.sign_in().text
     assert "25.50 EUR" in text and "Beach bar −7.00" in text and "not arrived" not in text
+
+
+def office_history(event):
+    return "\n".join(history_lines(history_document(event.ledger.reports.cases(), event.band.card)))
+
+
+def test_split_payment_lists_its_products_once(event, guest):
+    event.order(event.band, (BEER, 4), paid_first=[(event.band, 1000)])
+    event.order(event.band, (BEER, 3), paid_first=[(event.issue(2, 1000), 1000)])
+    event.upload()
+    text = guest.sign_in().text
+    assert "Forest bar −18.00" in text and "Forest bar −3.50" in text
+    for history in (text, office_history(event)):
+        assert history.count("4 × Beer") == history.count("Part of an order: 3 × Beer") == 1
+
+
+def test_corrected_top_up_is_not_shown_as_cash(event, guest):
+    event.band.top_up(event.till, 50000)
+    void = event.band.propose(event.till.device, Operation.PAYOUT, 45000)
+    record = replace(decode_record(void.written[:RECORD_BYTES]), offline_spent=event.band.record.offline_spent)
+    event.till.append(Kind.TAP, replace(void, written=seal(event.till.device, record)).encode())
+    event.upload()
+    text = guest.sign_in().text
+    assert "87.00 EUR" in text and "Correction of a top-up" in text and "cash" not in text
+
+
+def test_adjustment_shows_its_reason_and_only_the_office_sees_the_note(event, guest):
+    paid = ManagerAdjustment(
+        reason=Reason.PAID_BY_HAND, subject=bytes(16), card=event.band.card, wristband_minor=-700, note="Complained"
+    )
+    event.manager.append(Kind.MANAGER_ADJUSTMENT, paid.encode())
+    event.upload()
+    text, office = guest.sign_in().text, office_history(event)
+    assert "30.00 EUR" in text and "Paid out by the organiser" in text and "Complained" not in text
+    assert "Balance: EUR 30.00" in office and "Paid out by the organiser" in office and "Complained" in office
+
+
+def test_unproven_top_up_is_not_in_the_balance_but_can_be_claimed(event, guest):
+    unknown = event.open(event.venue.device("Unknown till", Role.TILL))
+    event.band.top_up(unknown, 5000)
+    event.band.sell(event.bar, 3700)
+    event.upload(without=[unknown])
+    assert "Top-up not confirmed yet" in guest.sign_in().text and guest.page.forms
+    assert " 0.00 EUR" in guest.page.text
 
 
 def test_empty_wristband_offers_no_claim(event, guest):
