@@ -7,6 +7,8 @@ import subprocess
 import pytest
 
 from mesh.core.access_code import parse_credentials
+from mesh.office.manager import as_manager
+from mesh.office.sign_off import end_event
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.browser.touch_screen import Fingers
@@ -84,4 +86,30 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     assert f"{second} (EUR 20.00" in problem["text"] and number not in problem["text"]
     logged = json.dumps([till.program.seen, bar.program.seen]).upper()
     assert not any(secret in logged for secret in (code, code.replace("-", ""), pin))
+    assert not {name: problems for name, problems in gallery.problems.items() if problems}
+
+
+def test_offline_payout_after_the_event_needs_the_managers_pin(tmp_path, stack, require_program):
+    office = create_office(tmp_path / "event")
+    (pin,) = re.findall(r"its code: (\d{8})", run_ok(VENUE, "edit", "--venue", office, "--reissue-code"))
+    enrol(office, "Ledger", "settlement")
+    as_manager(office, end_event)
+    till = Reader(enrol(office, "Entrance", "till"), stack)
+    till.start("--screen=0")
+    browser, gallery = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile")), Gallery(None)
+    staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
+    till.tap("topup 20")
+    staff.reads("TOPPED UP")
+
+    Fingers(staff.page).touch("More", "Wristbands", "Payout")
+    staff.sees("plain", "PAYOUT")
+    till.present()
+    assert till.program.until("red")["reason"] == "check_unanswered"
+    staff.reads("the event has ended")
+    till.remove_wristband()
+    staff.touch("More", "Wristbands", "Payout with PIN", *pin, "OK")
+    staff.sees("plain", "PAYOUT")
+    till.present()
+    assert till.program.until("green")["amount_minor"] == 2000
+    assert pin not in json.dumps(till.program.seen)
     assert not {name: problems for name, problems in gallery.problems.items() if problems}
