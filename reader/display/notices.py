@@ -57,6 +57,22 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("Please tap your wristband again."),
         sound=Sound.HOLD_AGAIN,
     ),
+    TapNotice.MONEY_KEPT: NoticeStyle(
+        _("Leave the money in the till. The {order} is recorded once the wristband shows it at a bar or till."),
+        _("MONEY KEPT"),
+        light=Light.PLAIN,
+    ),
+    TapNotice.MONEY_RETURNED: NoticeStyle(
+        _("{order} cancelled. It will not be paid out, even if the wristband shows it."),
+        _("CANCELLED"),
+        light=Light.PLAIN,
+    ),
+    TapNotice.CREDIT_POSTED: NoticeStyle(_("The earlier {order} did reach its wristband, and is now recorded.")),
+    TapNotice.BALANCE_SYNCED: NoticeStyle(
+        _("Keep the wristband on the reader, or tap it again, to pay out. It needed a {order} first."),
+        _("TAP AGAIN"),
+        _("Please tap your wristband again."),
+    ),
     TapNotice.NOTHING_TO_CANCEL: NoticeStyle(_("There is no order to cancel."), _("NO ORDER"), light=Light.PLAIN),
     TapNotice.NOTHING_TO_ANSWER: NoticeStyle(_("There is nothing to confirm."), _("NOTHING TO DO"), light=Light.PLAIN),
     TapNotice.HOLD_AGAIN: NoticeStyle(

@@ -31,6 +31,7 @@ from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
 from reader.tap.phases import Acknowledging, Armed, ConfirmingServed, Idle, Phase, Unfinished
 from reader.tap.state import TapState
+from reader.tap.torn_credits import ASK_KEPT
 from reader.tap.venue_views import NO_CURRENCY
 from reader.wristbands.authorisation import DeclineReason
 
@@ -163,6 +164,10 @@ def _idle(
     state: TapState, currency: Currency, abilities: Abilities, obstacle: str | None, backlog: Backlog | None
 ) -> Panel:
     new_orders = () if state.partial else order_choices(abilities)
+    if (top_up := state.open_question) is not None:
+        amount, answers = currency.format(top_up.cash_minor or top_up.amount_minor), (Choice.SERVED, Choice.NOT_SERVED)
+        attendee = _("Please tap your wristband again.")
+        return Panel(Light.AMBER, _("MONEY KEPT?"), amount, attendee, ASK_KEPT, (*answers, *new_orders))
     green_now = state.phase.intent.tap_id if isinstance(state.phase, Acknowledging) else b""
     if unseen := [intent for intent in state.committed_intents if intent.tap_id != green_now]:
         return _paid_before_restart(unseen[-1], currency, (Choice.SERVED, *new_orders))

@@ -278,9 +278,12 @@ class OpenIntent:
     """True if the TAP entry is already in this device's log."""
     sequence: int = 0
     """Orders intents by age, across restarts."""
+    is_paid: bool = False
+    """True if staff have stated that they kept the money for this torn top-up."""
 
     def encode(self) -> bytes:
-        return encode([self.sequence, self.committed, self.intent.encode()])
+        fields: list[Value] = [self.sequence, self.committed, self.intent.encode()]
+        return encode([*fields, True] if self.is_paid else fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,8 +309,8 @@ def decode_open_intents(stored: Iterable[bytes]) -> list[OpenIntent]:
 
 def _decode_open_intent(data: bytes) -> OpenIntent:
     match decode_array(data, bytes_max=INTENT_BYTES_MAX + 32):
-        case [int(sequence), bool(committed), bytes(intent)]:
-            return OpenIntent(decode_intent(intent), committed, sequence)
+        case [int(sequence), bool(committed), bytes(intent), *paid] if paid in ([], [True]):
+            return OpenIntent(decode_intent(intent), committed, sequence, bool(paid))
         case _:
             raise BadIntent(_UNREADABLE)
 

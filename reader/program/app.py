@@ -173,6 +173,7 @@ class _ReaderApp:
         self._night = NightKeeper(
             device, lambda: self.tap_loop.machine.open_intents, lambda: register.drawer.state.is_open
         )
+        self.tap_loop.around_late_credit = self._night.staying_closed
         self._night.on_change = self._live.refresh
         self._night_commands: NightCommands = NightCommands(
             self._night, register, lambda: self.tap_loop.machine, is_stall=program.options.program == "stall"

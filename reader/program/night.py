@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from typing import Final
 
 import trio
@@ -69,6 +70,15 @@ class NightKeeper:
             await self._take(close_step)
             await self._follow()
         return _closed_reply(closed, self.night)
+
+    @asynccontextmanager
+    async def staying_closed(self) -> AsyncIterator[None]:
+        """Close a closed night again after entries that the register writes by itself. Its staff may have left."""
+        async with self._lock:
+            was_closed = reader_night(self._device.views, self._device.certificate).is_closed
+            yield
+            if was_closed:
+                await self._take(close_step)
 
     async def open(self) -> bool:
         """Open the next night if this one is closed or archived, and the event goes on. Return True after a change."""

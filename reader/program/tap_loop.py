@@ -8,6 +8,7 @@ thread handoffs that each cost as much as a signature. A crash leaves a durable 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar
@@ -94,6 +95,8 @@ class TapLoop:
         """Starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command."""
         self.on_read: Callable[[PresentedWristband], None] = lambda presented: None
         """Observer of each wristband that was read. It runs in the worker thread, before the result is displayed."""
+        self.around_late_credit: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
+        """Encloses the commit of a torn credit that neither staff nor a wristband has prompted."""
         self.antenna_monitor = AntennaMonitor(radio, runtime)
         """Must be run alongside :meth:`run` for taps to resume after a loss of the NFC reader."""
         self._recovery: RegisterRecovery | None = None
@@ -133,8 +136,10 @@ class TapLoop:
                 await self._drain_commands(commands)
                 self._follow_history()
                 self._checkout.tick()
-                if self._checkout.pending:
-                    await self._run_effects(None)
+                if pending := self._checkout.pending:
+                    is_late_credit = any(isinstance(effect, events.PostCredit) for effect in pending)
+                    async with self.around_late_credit() if is_late_credit else nullcontext():
+                        await self._run_effects(None)
                 can_poll = has_antenna and self.antenna_monitor.problem is None
                 await (self._poll if can_poll else self._idle)(commands)
         finally:
@@ -397,7 +402,11 @@ class TapLoop:
                 self.recorder.mark_decided(tap_id, Measure.REFUSED)
             case events.Amber(notice=notice, tap_id=tap_id) if notice in UNFINISHED_NOTICES:
                 self.recorder.mark_decided(tap_id, Measure.UNFINISHED)
-            case events.Amber(notice=events.TapNotice.CHECK_ANSWERED | events.TapNotice.CHECK_UNANSWERED):
+            case events.Amber(
+                notice=events.TapNotice.CHECK_ANSWERED
+                | events.TapNotice.CHECK_UNANSWERED
+                | events.TapNotice.BALANCE_SYNCED
+            ):
                 # A wristband that was left on the reader need not be taken away first.
                 self._handled_uid = self._paid_uid
             case _:

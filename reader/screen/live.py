@@ -17,6 +17,7 @@ from mesh.messages import join
 from mesh.replication.backlog import Backlog
 from reader.display import panels
 from reader.display.panel_parts import CheckoutStatus, Choice, Light, NightStatus, Panel, ScreenState, Sound
+from reader.orders.order_id import id_in_nonce
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
 from reader.screen.origin import CONSOLE
@@ -87,6 +88,10 @@ class LiveScreen:
             return  # A late "nothing to cancel" must not hide that the order was paid.
         if isinstance(screen, Amber) and screen.notice is TapNotice.STILL_ARMED:
             return  # The steady panel shows the armed order once the current result expires.
+        if isinstance(screen, Amber) and screen.notice is TapNotice.CREDIT_POSTED:
+            self.payments.restore([id_in_nonce(screen.tap_id if screen.order is None else screen.order.nonce)])
+            self.refresh()
+            return  # Its guest has left, and the panel may be another's.
         abilities = ALL_ABILITIES if isinstance(screen, Green) else self._abilities()  # A green light offers nothing.
         transient = panels.transient_panel(screen, self._currency(), abilities)
         self._update(transient, panels.sound_for(screen), panels.decided_tap_id(screen))

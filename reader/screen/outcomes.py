@@ -70,7 +70,7 @@ class PaymentTracker:
         self._armed: Basket | None = None
 
     def restore(self, paid_ids: Iterable[bytes]) -> None:
-        """Add the ids of orders that were paid before the reader started, oldest first."""
+        """Add the ids of orders that were paid without a result on this process's screens, oldest first."""
         self._paid_ids.extend(paid_ids)
 
     def observe(self, screen: Screen, state: TapState) -> bytes:

@@ -19,21 +19,22 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from mesh.core.approval import Approval
-from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
 from mesh.entries.aborted_credit import encode_aborted_credit
 from mesh.entries.card_refund import CardRefund, RefundState
 from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sighting import encode_sighting
 from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import decode_record, key_id, record_hash
 from mesh.views.wristbands.standing import WristbandStanding
-from reader.card import record_of, seal
+from reader.card import ValidWristband, record_of, seal
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder
@@ -48,10 +49,13 @@ from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.tap.recovery import ReturnedEntries, apply_returned_entries, ask_about_card_refund, is_at_rest
 from reader.tap.state import order_notice
-from reader.tap.torn_credits import find_credit_of_replaced
+from reader.tap.torn_credits import find_credit_of_replaced, post_read_credit
 from reader.tap.venue_views import inspect_wristband
 from reader.wristbands.authorisation import AuthorisingDevice, PresentedWristband
 from reader.wristbands.offline_limits import OnlineCheckState
+
+SIGHTINGS_LOGGED_MAX: Final = 20_000
+"""Records that one process logs, which is about 4% of its control quota."""
 
 
 def intent_transaction(opened: OpenIntent) -> JournalTransaction:
@@ -174,6 +178,9 @@ class Checkout:
         """The sequence numbers of the card terminal requests that were refunds."""
         self._seen_orders = set[bytes]()
         """The nonces of the card refunds and card top-ups that staff have seen since start-up."""
+        self._last_read: tuple[bytes, list[bytes]] | None = None
+        """The latest wristband and its records. :meth:`tick` examines them, so that no tap waits for that."""
+        self._sightings_logged = 0
 
     def handle(self, event: events.Event) -> None:
         """Apply an event and queue its effects. Raise `UnexpectedTapEvent` if the phase does not allow it."""
@@ -224,6 +231,8 @@ class Checkout:
         if isinstance(phase, Armed) and phase.basket.operation is Operation.REISSUE:
             old = decode_record(phase.basket.about)
             presented = replace(presented, replaced=self._venue.settlement_status(old.card, old))
+        if isinstance(view := presented.view, ValidWristband) and view.record.card == presented.card:
+            self._last_read = presented.card, [view.sealed, slots[view.idle]] if view.previous else [view.sealed]
         return events.WristbandRead(presented, began_us)
 
     def would_write(self, read: events.WristbandRead) -> bool:
@@ -242,9 +251,14 @@ class Checkout:
 
     def tick(self) -> None:
         """Poll the online check, the timeout, torn credits and card refunds. Call it while nothing is pending."""
+        if self._identity.roles and (posted := post_read_credit(self.machine, self._is_unposted_write)):
+            self.machine, effects = posted
+            self.pending += effects
+            return
         phase = self.machine.phase
         if not isinstance(phase, Armed | Idle):
             return
+        self._log_sightings()
         if isinstance(phase, Armed) and (check := self._venue.poll_check(phase.basket.tap_id)) is not None:
             notice = TapNotice.CHECK_ANSWERED if check is OnlineCheckState.ANSWERED else TapNotice.CHECK_UNANSWERED
             self.pending.append(events.Show(order_notice(notice, phase.basket)))
@@ -254,6 +268,19 @@ class Checkout:
             self.handle(events.WristbandReplaced(intent))
         else:
             self._ask_about_card_refund(self._seen_orders)
+
+    def _is_unposted_write(self, intent: Intent) -> bool:
+        return self._venue.is_unposted_write(intent.card, record_hash(intent.written)) and not self._storage_obstacle()
+
+    def _log_sightings(self) -> None:
+        read, self._last_read = self._last_read, None
+        if read is None or Role.TILL not in self._identity.roles or self._sightings_logged >= SIGHTINGS_LOGGED_MAX:
+            return
+        terms, event = self._venue.terms(), record_of(read[1][0]).event
+        records = self._venue.unexplained_records(*read) if terms is not None and terms.event == event else ()
+        if records and not self._storage_obstacle():
+            self._sightings_logged += len(records)
+            self.pending.append(events.LogSightings(tuple(records)))
 
     def on_terminal_result(self, result: events.TerminalResult, request: int) -> None:
         """Handle the card terminal's result for a request, however late it arrives."""
@@ -299,10 +326,9 @@ class Checkout:
                 return intent_transaction(self._sign_intent(draft))
             case events.CommitEntry(intent=intent):
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
-                self._approvals.on_committed(intent.tap_id)
-                self._number_receipt(intent.order_after)
-                put_back = self._refund_put_back_by(intent)
-                return commit_transaction(replace(opened, intent=intent), self._receipt, self.machine.partial, put_back)
+                return self._commit(replace(opened, intent=intent), self.machine.partial)
+            case events.PostCredit() | events.UpdateIntent() | events.LogSightings():
+                return self._between_taps(effect)
             case events.AbortEntry(intent=intent):
                 return abort_transaction(intent, self.machine.partial)
             case events.RecordSale() | events.RefundInLedger() | events.RecordCardRefund() | events.AbortOrder():
@@ -317,6 +343,21 @@ class Checkout:
                 return JournalTransaction(self._check_drafts(effect), (), None)
             case _:
                 return effect
+
+    def _commit(self, opened: OpenIntent, saved: SavedOrder | None) -> JournalTransaction:
+        self._approvals.on_committed(opened.intent.tap_id)
+        self._number_receipt(opened.intent.order_after)
+        return commit_transaction(opened, self._receipt, saved, self._refund_put_back_by(opened.intent))
+
+    def _between_taps(
+        self, effect: events.PostCredit | events.UpdateIntent | events.LogSightings
+    ) -> JournalTransaction:
+        if isinstance(effect, events.UpdateIntent):
+            return replace(intent_transaction(effect.opened), on_durable=None)
+        if isinstance(effect, events.LogSightings):
+            drafts = (EntryDraft(Lane.CONTROL, Kind.SIGHTING, encode_sighting(sealed)) for sealed in effect.records)
+            return JournalTransaction(tuple(drafts), (), None)
+        return replace(self._commit(OpenIntent(effect.intent, committed=False), effect.saved), on_durable=None)
 
     def _end_order(
         self, effect: events.RecordSale | events.RefundInLedger | events.RecordCardRefund | events.AbortOrder

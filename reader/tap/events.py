@@ -95,12 +95,12 @@ class VoidLast:
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """Staff confirm that the goods of a torn tap were handed over, or acknowledge a PAID notice."""
+    """Staff confirm that the goods of a torn tap were handed over or its money kept, or acknowledge a PAID notice."""
 
 
 @dataclass(frozen=True, slots=True)
 class NotServed:
-    """Staff state that the goods of a torn tap were not handed over."""
+    """Staff state that the goods of a torn tap were not handed over, or that its money was returned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,6 +189,10 @@ class TapNotice(Enum):
     CANCELLED = "cancelled"
     NOT_WITHOUT_WRISTBAND = "not_without_wristband"
     COUNTS_AS_PAID = "counts_as_paid"
+    MONEY_KEPT = "money_kept"
+    MONEY_RETURNED = "money_returned"
+    CREDIT_POSTED = "credit_posted"
+    BALANCE_SYNCED = "balance_synced"
     NOTHING_TO_CANCEL = "nothing_to_cancel"
     NOTHING_TO_ANSWER = "nothing_to_answer"
     HOLD_AGAIN = "hold_again"
@@ -346,6 +350,28 @@ class AbortEntry:
 
 
 @dataclass(frozen=True, slots=True)
+class UpdateIntent:
+    """Replace the stored intent."""
+
+    opened: OpenIntent
+
+
+@dataclass(frozen=True, slots=True)
+class PostCredit:
+    """Append the TAP entry of a torn credit, and mark it as committed. `saved` is the saved order before that."""
+
+    intent: Intent
+    saved: SavedOrder | None
+
+
+@dataclass(frozen=True, slots=True)
+class LogSightings:
+    """Append a SIGHTING entry for each record."""
+
+    records: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class DropIntent:
     """Delete the stored intent."""
 
@@ -425,4 +451,4 @@ class Show:
 _TapEffect: TypeAlias = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
 _CheckEffect: TypeAlias = RequestOnlineCheck | ReleaseApproval
 _OrderEffect: TypeAlias = RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
-Effect: TypeAlias = _TapEffect | _CheckEffect | _OrderEffect | Show
+Effect: TypeAlias = _TapEffect | _CheckEffect | _OrderEffect | UpdateIntent | PostCredit | LogSightings | Show

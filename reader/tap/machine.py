@@ -40,13 +40,13 @@ from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
 from reader.card import BlankWristband, ValidWristband, record_of
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
-from reader.orders.operations import CREDIT, TOP_UP_VOID, Handover
+from reader.orders.operations import CREDIT, TOP_UP_VOID, TOP_UPS, Handover
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
 from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import tap_supplement, with_charge_status
-from reader.tap import approvals, events, payment_flow, phases, spent_vouchers, torn_credits
+from reader.tap import approvals, cash_payouts, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -111,7 +111,7 @@ def start(
     """Return the initial state for what the previous process left on disk, and the notices to show (rules 4, 5)."""
     state, restored = payment_flow.restore_order(TapState(Idle(), tuple(open_intents), last_sale, saved), context)
     paid = [Show(order_notice(TapNotice.PAID_BEFORE_RESTART, intent)) for intent in state.committed_intents]
-    torn = state.torn_intents
+    torn = [opened.intent for opened in state.open_intents if not opened.committed and not opened.is_paid]
     if torn and payment_flow.may_resume(state, torn[-1]):
         unfinished = Show(order_notice(TapNotice.UNFINISHED_AT_START, torn[-1]))
         return replace(state, phase=Unfinished(torn[-1])), (*paid, *restored, unfinished)
@@ -145,6 +145,10 @@ def handle(state: TapState, event: events.Event, context: TapContext) -> Transit
 
 
 def _step(state: TapState, event: events.Event, context: TapContext) -> Transition:
+    if state.waiting_payout is not None and isinstance(event, events.Arm | events.Cancel):
+        state = replace(state, waiting_payout=None)
+    if state.cancelled_top_up is not None and isinstance(event, events.Arm | events.VoidLast | WristbandRead):
+        state = replace(state, cancelled_top_up=None)
     if isinstance(event, events.StaffEvent):
         return handle_staff_event(state, event, context)
     if isinstance(event, Pay | events.TerminalResult):
@@ -228,7 +232,7 @@ def _resolve_earlier_tap(
                 return _show_paid(state, intent, still_armed)
             case True, TornTapVerdict.NOT_WRITTEN if armed is None and torn_credits.is_committed_on_cancel(intent):
                 return None if check_revocation(context.device) else _write_again(state, intent, read)
-            case False, TornTapVerdict.MOVED_ON if _needs_confirmation(intent):
+            case False, TornTapVerdict.MOVED_ON if _needs_confirmation(intent) and not opened.is_paid:
                 asking = ConfirmingServed(intent, armed, read.began_us)
                 return notify(replace(state, phase=asking), TapNotice.ASK_SERVED, intent)
             case False, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON):
@@ -237,10 +241,12 @@ def _resolve_earlier_tap(
                 deferred := payment_flow.defer_to_saved_order(state, intent)
             ):
                 return deferred
-            case False, TornTapVerdict.NOT_WRITTEN:
-                return abort(state, Aborting(intent, AbortReason.BASKET_CHANGED, armed, read))
-            case False, TornTapVerdict.SPENT_ELSEWHERE:
-                return abort(state, Aborting(intent, AbortReason.SPENT_ELSEWHERE, armed, read))
+            case False, (TornTapVerdict.NOT_WRITTEN | TornTapVerdict.SPENT_ELSEWHERE) as verdict:
+                is_unchanged = verdict is TornTapVerdict.NOT_WRITTEN
+                reason = AbortReason.BASKET_CHANGED if is_unchanged else AbortReason.SPENT_ELSEWHERE
+                if opened.is_paid and not intent.is_paid_by_card:
+                    return abort(state, Aborting(intent, reason, refusal=torn_credits.unwritten(intent, context)))
+                return abort(state, Aborting(intent, reason, armed, read))
             case _:
                 continue
     return None
@@ -259,7 +265,10 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
     if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
         return removal
-    amount = amount_for(basket, presented)
+    owed_minor = cash_payouts.owed_minor(basket, presented, context)
+    if (sync := cash_payouts.sync_before(basket, presented, owed_minor)) is not None:
+        return _charge(replace(state, waiting_payout=basket), sync, read, context)
+    amount = amount_for(basket, presented, owed_minor)
     if is_replaced_wristband(basket, presented.card) and not isinstance(amount, TapRefusal):
         return notify(state, TapNotice.NOT_THE_OLD_ONE, basket)
     record: WristbandRecord | TapRefusal
@@ -401,6 +410,8 @@ def _write_again(state: TapState, intent: Intent, read: WristbandRead) -> Transi
 
 def _on_committed(state: TapState, phase: phases.Committing, context: TapContext) -> Transition:
     intent = phase.intent
+    if resumed := cash_payouts.resume_after_sync(state, intent, context):
+        return resumed
     if intent.is_partial_payment:
         return payment_flow.on_partial_tap_committed(state, phase, context)
     if (refund := card_refund_after(intent)) is not None:
@@ -439,6 +450,8 @@ def _abort_screen(phase: Aborting) -> Screen:
     match phase.reason:
         case AbortReason.CANCELLED:
             return order_notice(TapNotice.CANCELLED, phase.intent, events.PreviousOrder(unfinished=phase.intent))
+        case AbortReason.NOT_SERVED if phase.intent.operation in TOP_UPS:
+            return order_notice(TapNotice.MONEY_RETURNED, phase.intent)
         case AbortReason.NOT_SERVED:
             return order_notice(TapNotice.CREDITED, phase.intent)
         case _:

@@ -150,7 +150,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         Cancel: frozenset({Idle, Armed}),
         VoidLast: frozenset({Idle, Armed}),
         Served: frozenset({Idle}),
-        NotServed: frozenset({Idle}),
+        NotServed: frozenset({Idle, Aborting}),
         InvalidCommand: frozenset({Idle}),
         events.OrderTimedOut: frozenset({Idle}),
         events.WristbandReplaced: frozenset({Committing, ConfirmingServed}),

@@ -102,6 +102,14 @@ class TapVenue(Protocol):
         """Return the wristband's recent transactions. Not called during a successful tap."""
         ...
 
+    def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
+        """Return True if a trusted device has read this record, but no entry commits or aborts its tap."""
+        ...
+
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes]) -> Sequence[bytes]:
+        """Return the records that a till should log, given the current one and any previous one, as read."""
+        ...
+
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         """Return the redemptions of the voucher with these ASCII digits, oldest first."""
         ...

@@ -175,6 +175,8 @@ def _on_confirmation(state: TapState, answer: events.Served | events.NotServed, 
                 state, spent_vouchers.without_spent_vouchers(phase.intent, context), context.now_us, phase.armed
             )
         return abort(state, Aborting(phase.intent, AbortReason.NOT_SERVED, phase.armed))
+    if (top_up := state.open_question) is not None:
+        return torn_credits.record_answer(state, top_up, is_kept=isinstance(answer, events.Served))
     paid = state.committed_intents
     if isinstance(answer, events.NotServed) or not paid:
         return _disarm(state), (Show(Amber(TapNotice.NOTHING_TO_ANSWER, previous=_previous_order(state))),)

@@ -38,6 +38,16 @@ class TapState:
     last_charged_request: int = 0
     """The latest request that is known to have charged a card."""
     pending_payment: PendingPayment | None = None
+    waiting_payout: Basket | None = None
+    """The payout that follows the balance sync in progress."""
+    cancelled_top_up: Intent | None = None
+    """The torn top-up that was cancelled since the last order or wristband."""
+
+    @property
+    def open_question(self) -> Intent | None:
+        """The torn top-up about which staff are being asked whether they kept the money. They need not answer."""
+        is_free = isinstance(self.phase, Idle) and self.partial is None
+        return self.cancelled_top_up if is_free and self.cancelled_top_up in self.torn_intents else None
 
     @property
     def torn_intents(self) -> list[Intent]:

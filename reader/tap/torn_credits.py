@@ -1,7 +1,10 @@
 """A credit that may be on a wristband counts as paid until that is disproved.
 
-* A torn top-up, void or refund stays open until its wristband returns. Its sale cannot be refunded again meanwhile.
-  It is not aborted if the logs show that its record was read. If the wristband is replaced, it goes to the old account.
+* A torn top-up, void or refund stays open until its wristband returns, or until the logs show that a trusted device
+  has read its record. Its sale cannot be refunded again meanwhile. If the wristband is replaced, it goes to the old
+  account.
+* At `cancel`, staff may state that they returned the money for a top-up, which aborts it. Silence means that they
+  kept it. It is not committed then: if it was not written, the guest's next purchase would look like a double spend.
 * A torn reissue could be repeated at any till, so `cancel` commits it, and no other order starts before. The balance
   then belongs to the new wristband. Reissuing that one blocks it, and moves what was not spent from it.
 * The torn rest of a started refund is committed likewise, because its order would block the register.
@@ -12,22 +15,30 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import decode_record
-from mesh.messages import _
+from mesh.messages import _, sentences, with_console_text
 from mesh.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import Basket, Intent, OpenIntent
 from reader.orders.operations import TOP_UP_VOID
+from reader.payments.split import belongs_to
 from reader.tap import events
 from reader.tap.events import NO_PREVIOUS_ORDER, PreviousOrder, Show, TapNotice
-from reader.tap.phases import Committing, ConfirmingServed, Idle, Unfinished
-from reader.tap.state import TapContext, TapState, Transition, idle_phase, notify, order_notice
-from reader.wristbands.authorisation import PresentedWristband
+from reader.tap.payment_flow import on_final_tap_committed
+from reader.tap.phases import Aborting, AbortReason, Committing, ConfirmingServed, Idle, Unfinished
+from reader.tap.state import TapContext, TapState, Transition, abort, idle_phase, notify, order_notice
+from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 from reader.wristbands.torn_tap import TornTapVerdict, resolve
+
+ASK_KEPT: Final = sentences(
+    _("If the guest has left, did you keep the money?"),
+    with_console_text(_("Touch Yes if you did, or No."), "Type 'kept' or 'not-kept'."),
+)
 
 
 def is_committed_on_cancel(intent: Intent) -> bool:
@@ -50,7 +61,49 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
     if intent.is_paid_by_card:  # The intent has the payment too, so the order need not block the register.
         state, release = replace(state, partial=None), (events.SaveOrder(None),)
     notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent)
+    if intent.operation in TOP_UPS and intent.amount_minor:
+        state, notice = replace(state, cancelled_top_up=intent), replace(notice, note=ASK_KEPT)
     return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
+
+
+def record_answer(state: TapState, top_up: Intent, *, is_kept: bool) -> Transition:
+    """Store whether staff kept the money for a cancelled top-up."""
+    state = replace(state, cancelled_top_up=None)
+    if not is_kept:
+        return abort(state, Aborting(top_up, AbortReason.NOT_SERVED))
+    paid = next(replace(opened, is_paid=True) for opened in state.open_intents if opened.intent == top_up)
+    state = replace(state, open_intents=tuple(paid if one.intent == top_up else one for one in state.open_intents))
+    return state, (events.UpdateIntent(paid), Show(order_notice(TapNotice.MONEY_KEPT, top_up)))
+
+
+def unwritten(top_up: Intent, context: TapContext) -> TapRefusal:
+    """Tell staff that the cash which they kept is the guest's. This ends any armed order, so that they notice."""
+    assert context.terms is not None
+    text = _("Top up {amount} again without payment, or return the cash: the earlier top-up is not on this wristband.")
+    text = text.format(amount=context.terms.currency.format(top_up.amount_minor))
+    return TapRefusal(DeclineReason.NOT_WRITTEN, text, _("One moment, please."), charge_status="")
+
+
+def post_read_credit(state: TapState, was_read: Callable[[Intent], bool]) -> Transition | None:
+    """Commit a torn credit that has reached its wristband, between orders. Return None if there is none.
+
+    A part of a refund is left open, because the rest of it needs the guest.
+    """
+    if not isinstance(state.phase, Idle | Unfinished):
+        return None
+    saved = state.partial
+    for intent in state.torn_intents:
+        is_free = saved is None or (intent.order is not None and belongs_to(saved, intent))
+        if intent.operation in CREDITS and is_free and not intent.is_partial_payment and was_read(intent):
+            after, _armed = on_final_tap_committed(state, Committing(intent, 0, None))
+            phase = Idle() if saved is not None or state.phase == Unfinished(intent) else state.phase
+            rest = tuple(opened for opened in state.open_intents if opened.intent != intent)
+            if intent.order is None or not intent.order.about:  # `void` must still mean the sale that staff last saw.
+                after = replace(after, last_sale=state.last_sale)
+            notice = replace(order_notice(TapNotice.CREDIT_POSTED, intent), order=intent.order)
+            effects = events.PostCredit(intent, saved), Show(notice), events.DropIntent(intent.tap_id)
+            return replace(after, phase=phase, open_intents=rest), effects
+    return None
 
 
 def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: TapContext) -> TornTapVerdict:
@@ -75,7 +128,8 @@ def find_credit_of_replaced(state: TapState, standing_after: Callable[[Intent], 
 
 def on_wristband_replaced(state: TapState, intent: Intent, context: TapContext) -> Transition:
     """Credit the old account, from which a further reissue moves the money. Only staff know whether cash was taken."""
-    if intent.operation in TOP_UPS and not intent.is_paid_by_card:
+    is_paid = intent.is_paid_by_card or any(opened.is_paid for opened in state.open_intents if opened.intent == intent)
+    if intent.operation in TOP_UPS and not is_paid:
         asking = replace(state, phase=ConfirmingServed(intent, None, context.now_us))
         return notify(asking, TapNotice.ASK_SERVED, intent, _remedy(intent))
     return _commit_unconfirmed(state, intent, context)

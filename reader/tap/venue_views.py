@@ -15,6 +15,7 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
 from mesh.entries.card_refund import CardRefund
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
 from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
@@ -24,13 +25,14 @@ from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
-from reader.wristbands.account_usage import is_excess_suspect, unsettled_debits, unsettled_top_ups
+from reader.wristbands.account_usage import is_excess_suspect, unsettled_debits
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
 from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.stolen_keys import may_be_forged, missing_signer
 from reader.wristbands.terms import VenueTerms
+from reader.wristbands.unlogged_records import exact_balance, is_unposted_write, unexplained_records
 
 NO_CURRENCY: Final = Currency("?", 2)
 """Placeholder until the venue configuration arrives. No order is accepted before then."""
@@ -90,6 +92,13 @@ class VenueViews:
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
         return mini_statement(presented, self._views.cards, self.name_of, partial(writer_name, self._views))
 
+    def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
+        return is_unposted_write(self._views.cards, card, record_hash)
+
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes]) -> Sequence[bytes]:
+        cards = self._views.cards
+        return unexplained_records(cards, card, on_chip) if cards.rules() >= RULES_ADJUSTMENTS else ()
+
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._views.vouchers.uses(number)
 
@@ -115,7 +124,7 @@ class VenueViews:
             account_minor=account_minor,
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
-            unsettled_top_ups=partial(unsettled_top_ups, cards, card, is_settled),
+            exact_minor=partial(exact_balance, cards, record),
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,

@@ -6,15 +6,13 @@ the debits of every copy that this reader has served or heard of.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
-from mesh.views.wristbands.missing_top_ups import TOP_UPS
-from mesh.views.wristbands.top_up_voids import find_top_up_voids
 from mesh.views.wristbands.view import WristbandsView
 
 _DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})
@@ -39,24 +37,7 @@ def unsettled_debits(cards: WristbandsView, card: bytes, is_settled: Callable[[b
 def _debits(cards: WristbandsView, card: bytes) -> list[Transaction]:
     account = cards.account(card)
     taps = (*account.counted, *filter(cards.is_aborted, account.uncounted))
-    debits = [txn for txn in taps if txn.operation in _DEBITS]
-    voids = _voids(cards, card, debits)
-    return [txn for txn in debits if txn not in voids]
-
-
-def unsettled_top_ups(cards: WristbandsView, card: bytes, is_settled: Callable[[bytes, int], bool]) -> int:
-    """Return a wristband's unsettled top-ups less its unsettled voids. Negative if settled money was voided."""
-    counted = cards.account(card).counted
-    voids = _voids(cards, card, counted)
-    taps = [(txn, cards.ref(card, txn)) for txn in counted if txn.operation in TOP_UPS or txn in voids]
-    return sum(txn.delta_minor for txn, ref in taps if not is_settled(ref.log_id, ref.seq))
-
-
-def _voids(cards: WristbandsView, card: bytes, taps: Iterable[Transaction]) -> set[Transaction]:
-    """Return the wristband's top-up voids. No record is decoded unless one of `taps` could be a void."""
-    if all(txn.operation != Operation.PAYOUT for txn in taps):
-        return set()
-    return find_top_up_voids((txn, decode_record(written)) for txn, written in cards.taps(card))
+    return [txn for txn in taps if txn.operation in _DEBITS]
 
 
 def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:

@@ -23,8 +23,8 @@ _USED_SINCE_TOP_UP: Final = TapRefusal(
 )
 
 
-def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusal:
-    """Return the tap's amount in minor units, or the reason to decline it."""
+def amount_for(basket: Basket, presented: PresentedWristband, owed_minor: int | None = None) -> int | TapRefusal:
+    """Return the tap's amount in minor units, or the reason to decline it. `owed_minor` limits a payout."""
     record = presented.view.record if isinstance(presented.view, ValidWristband) else None
     match basket.operation:
         case _ if basket.corrects is not None:
@@ -36,8 +36,11 @@ def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusa
                 _("Your balance is zero."),
                 charge_status="",
             )
+        case Operation.PAYOUT if owed_minor is not None and owed_minor <= 0:
+            text = _("Do not pay out. Send the guest to the office: this wristband's account is empty.")
+            return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
         case Operation.PAYOUT:
-            return 0 if record is None else record.balance
+            return 0 if record is None else min(record.balance, owed_minor or record.balance)
         case Operation.REISSUE if is_replaced_wristband(basket, presented.card):
             return _recheck_reissue(basket, presented)
         case Operation.REISSUE if record is not None and decode_record(basket.about).card == record.card:

@@ -73,6 +73,7 @@ class DeclineReason(Enum):
     WORN_OUT = "worn_out"
     ALLOWANCE_USED_UP = "allowance_used_up"
     SPENT_ELSEWHERE = "spent_elsewhere"
+    NOT_WRITTEN = "not_written"
     REPLACED = "replaced"
     PAID_OUT = "paid_out"
     NOTHING_TO_PAY_OUT = "nothing_to_pay_out"
@@ -406,7 +407,7 @@ def _check_offline_limits(
     current, settlement, response = _current_record(presented), presented.settlement, presented.settlement.response
     if tap.operation is Operation.REISSUE:
         return _check_reissue(tap, presented, terms)
-    if current is None or (tap.is_top_up_void and offline_limits.may_void_offline(tap.amount_minor, settlement)):
+    if current is None:
         return None
     if tap.operation is Operation.TOP_UP:
         if _can_check_online(current, settlement):

@@ -14,9 +14,8 @@ The offline counters are part of the signed wristband record. These rules apply,
    (:mod:`reader.wristbands.stolen_keys`). Money that is reserved for another tap cannot be spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
    do the limits decide alone.
-6. The void of a top-up is not spending, and adds nothing to the record's counters. It needs a check as a payout would,
-   but only if it takes back settled money, all of which a copy of the wristband could have spent. Until they are
-   settled, such voids count towards the ceiling for further voids and payouts.
+6. The void of a top-up adds nothing to the record's counters, but is otherwise a payout. Even without an
+   acknowledgement here, the service may have the top-up, and may have let a copy spend all of it.
 """
 
 from __future__ import annotations
@@ -76,8 +75,8 @@ class SettlementStatus:
     """The request that `response` and `check_state` belong to."""
     next_attempt: int = 0
     """The `attempt` for a new request."""
-    unsettled_top_ups: Callable[[], int | None] = field(default=lambda: None, compare=False, repr=False)
-    """Looks up the account's unsettled top-ups less its unsettled voids, which only payouts and voids need."""
+    exact_minor: Callable[[], int | None] = field(default=lambda: None, compare=False, repr=False)
+    """Looks up the account's balance for a payout; None if a write to the wristband is unexplained."""
     omits_sales: bool = False
     """True if this device is behind a metered uplink, so that `account_minor` lacks other sites' sales."""
     may_be_forged: bool = False
@@ -166,19 +165,11 @@ def limit_blocking_debit(
     """Apply rules 3 to 6 to a debit that would write `record`."""
     limit = exceeded_limit(record, limits, settlement.recent_taps)
     if limit is None:
-        voided_minor = max(0, -(settlement.unsettled_top_ups() or 0)) if is_cash else 0
-        limit = _exceeded_account_limit(voided_minor + amount_minor, settlement, limits)
+        limit = _exceeded_account_limit(amount_minor, settlement, limits)
     balance_minor = record.balance + amount_minor
     if limit is None and exceeds_account(amount_minor, balance_minor, settlement, limits, is_cash=is_cash):
         return Limit.CEILING
     return limit
-
-
-def may_void_offline(amount_minor: int, settlement: SettlementStatus) -> bool:
-    """Apply rule 6. The void must fit into the known account, and into its unsettled top-ups."""
-    bounds = settlement.available_minor, settlement.unsettled_top_ups()
-    is_covered = all(bound is None or amount_minor <= bound for bound in bounds)
-    return is_covered and not (settlement.settled or settlement.is_blocked_elsewhere)
 
 
 def limit_blocking_top_up(

@@ -94,6 +94,7 @@ from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
 from mesh.entries.reissue_override import ReissueOverride, decode_reissue_override
 from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
 from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
+from mesh.entries.sighting import decode_sighting, encode_sighting
 from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.entries.top_up_credit import TopUpCredit, decode_top_up_credit
@@ -316,6 +317,9 @@ PLAIN: Final = {
     "case decision": Target(lambda data: decode_case_decision(data).encode(), (DECISION.encode(),), bytes_max=512),
     "case ruling": Target(
         lambda data: decode_case_ruling(data).encode(), (replace(DECISION, own=DECISION.seen).encode(),), bytes_max=512
+    ),
+    "sighting": Target(
+        lambda data: encode_sighting(decode_sighting(data)), (encode_sighting(WORLD.band.sealed),), bytes_max=128
     ),
     "aborted credit": Target(
         lambda data: encode_aborted_credit(decode_aborted_credit(data)),

@@ -28,6 +28,7 @@ from mesh.entries.confirmation import encode_confirmation
 from mesh.entries.device_return import DeviceReturn
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reissue_override import ReissueOverride
+from mesh.entries.sighting import encode_sighting
 from mesh.entries.supplement import Supplement
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
@@ -192,6 +193,13 @@ def bank_payouts():
     return [as_history(clone_case.VENUE, scene.logs)]
 
 
+def sightings():
+    scene = PayoutScene()
+    control = LogWriter(scene.till.device, Lane.CONTROL)
+    control.append(Kind.SIGHTING, encode_sighting(scene.guest.sealed))
+    return [as_history(clone_case.VENUE, [*scene.logs, control])]
+
+
 def device_returns():
     office = checkpoints.office_log([VENUE.revocation(BARS[1])])
     office.append(Kind.DEVICE_RETURN, DeviceReturn(BARS[1].certificate.serial, 1, True).encode())
@@ -225,6 +233,7 @@ SOURCES = (
     reissue_overrides,
     chip_keys,
     device_returns,
+    sightings,
     bank_payouts,
     traders,
     adjusted_statements,

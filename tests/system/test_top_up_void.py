@@ -69,7 +69,7 @@ def void_card_top_up(till, ledger):
 
 def test_voids_and_credits_reach_the_ledger(tmp_path, stack):
     office = create_office(tmp_path / "event")
-    assert "EUR 5.00" in run_ok(VENUE, "limits", "--venue", office, "--credit-cap", "5", "--ceiling", "500")
+    assert "EUR 5.00" in run_ok(VENUE, "limits", "--venue", office, "--credit-cap", "5", "--ceiling", "1000")
     ledger, gateway = enrol(office, "Ledger", "settlement"), enrol(office, "Gate", "gateway")
     till, bar = Reader(enrol(office, "Entrance", "till"), stack), Reader(enrol(office, "Bar", "reader"), stack)
     gate = stack.enter_context(start_gateway(gateway, port_of(stack.enter_context(start_settlement(ledger)))))

@@ -186,6 +186,12 @@ class MonitoredVenue:
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return self._inner.card_refunds_due(serial)
 
+    def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
+        return self._inner.is_unposted_write(card, record_hash)
+
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes]) -> Sequence[bytes]:
+        return self._inner.unexplained_records(card, on_chip)
+
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._inner.voucher_uses(number)
 
@@ -244,11 +250,12 @@ def observed_sales(screens: Sequence[Screen]) -> dict[bytes, ObservedSale]:
 
 
 def paid_after_restart(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation, int]]:
-    """Return the taps shown as paid after a restart. These screens do not identify the wristband."""
+    """Return the taps shown as paid after a restart, or posted later. These screens do not identify the wristband."""
+    notices = {TapNotice.PAID_BEFORE_RESTART, TapNotice.CREDIT_POSTED}
     return {
         screen.tap_id: (screen.operation, screen.amount_minor)
         for screen in screens
-        if isinstance(screen, Amber) and screen.notice is TapNotice.PAID_BEFORE_RESTART and screen.operation is not None
+        if isinstance(screen, Amber) and screen.notice in notices and screen.operation is not None
     }
 
 

@@ -199,8 +199,8 @@ class SimCheckout:
                 self._drain()
 
     def _record_partial_payment(self, intent: Intent) -> None:
-        """Report the intent to the ground truth, because screens identify partial payments only by tap id."""
-        if intent.is_partial_payment:
+        """Report the intent to the ground truth, because screens identify partial payments and syncs only by tap id."""
+        if intent.is_partial_payment or self.machine.waiting_payout is not None:
             self._process.world.on_partial_payment(intent)
 
     def _on_step(self, before: TapState, event: events.Event) -> None:

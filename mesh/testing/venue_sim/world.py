@@ -261,7 +261,9 @@ class World:
         self.truth.partial_payments[intent.tap_id] = intent
 
     def _record_partial_payments(self, device: SimDevice, screen: Screen) -> None:
-        """Record the wristband payments and refunds that a screen lists for a split order."""
+        """Record the wristband payments and refunds that a screen lists for a split order, or a payout's sync."""
+        if isinstance(screen, Amber) and screen.notice is TapNotice.BALANCE_SYNCED:
+            self._record_payment(device, self.truth.partial_payments[screen.tap_id])
         order = screen.order if isinstance(screen, Amber | OrderSettled) else None
         for part in () if order is None else order.payments:
             if part.reference in self.truth.partial_payments and part.reference not in self.truth.paid:

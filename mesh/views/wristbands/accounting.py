@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from mesh.entries.rules import RULES_ACCOUNTS, RULES_CORROBORATION
+from mesh.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_CORROBORATION
 from mesh.entries.transaction import Transaction
 from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount, compute_account
 from mesh.views.wristbands.adjustments import apply_adjustments
@@ -66,4 +66,6 @@ def apply_rules(
     if adjustments := list(signed_adjustments(claims)):
         in_suspense = suspense_transactions(account, set(filter(aborts.has_tap, account.uncounted)))
         account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record)
-    return apply_reimbursements(replace(account, rules=rules), claims) if claims else account
+    if claims:
+        return apply_reimbursements(replace(account, rules=rules), claims)
+    return replace(account, rules=rules) if account.links and rules >= RULES_ADJUSTMENTS else account

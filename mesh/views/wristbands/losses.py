@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import WristbandAccount, compute_account
 from mesh.views.wristbands.adjustments import settled_records
@@ -191,4 +192,6 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
     if reissues:
         return LossReason.REISSUED_TWICE if len(reissues) > 1 else LossReason.REPLACED_WRISTBAND, reissues
     is_debited = any(signed.body.wristband_minor < 0 for signed in account.adjustments)
-    return LossReason.ADJUSTED if is_debited else LossReason.UNEXPLAINED, []
+    has_aborted_write = account.rules >= RULES_ADJUSTMENTS and any(link.is_stand_in for link in account.links)
+    other = LossReason.INVALID_CREDIT if has_aborted_write else LossReason.UNEXPLAINED
+    return LossReason.ADJUSTED if is_debited else other, []

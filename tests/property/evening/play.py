@@ -35,6 +35,7 @@ class Evening:
         self._cash_increment = (5, 1, 10)[seed % 3]
         self._staff = []
         self._wristbands = [EmulatedWristband(f"band {n}", blank_image(bytes([n + 1]) * 8)) for n in range(WRISTBANDS)]
+        self._refunded_in_ledger = 0
         self._balances, self._writes = Counter(), Counter()
 
     @property
@@ -131,6 +132,7 @@ class Evening:
         """Serve an order or a refund, check its receipt against the money that moved, and return the receipt."""
         visit = await Visit(station, self._rng, self.seen, guests).run(command)
         moved, charged = visit.moved, await self._charged(station, visit)
+        self._refunded_in_ledger += charged if visit.cancelled_in_ledger else -moved["wristband"]
         moved["wristband"] += 0 if visit.cancelled_in_ledger else charged
         (screen,) = await station.host.type("receipt")
         assert screen.fields.get("receipt", 0) == len(station.tally.receipts) + visit.completed
@@ -237,7 +239,9 @@ class Evening:
             *_, screen = await station.host.present(wristband)
             self._balances[wristband.name] = screen.fields.get("balance_minor", 0)
             self._writes[wristband.name] = screen.fields.get("seq", 0)
-        return before - self._balances.total()
+        self._refunded_in_ledger -= visit.synced
+        assert self._refunded_in_ledger >= 0, "a payout restored money that no guest was owed"
+        return before + visit.synced - self._balances.total()
 
     def _check_rounding(self, cash, rounding):
         assert cash % self._cash_increment == 0 and 2 * abs(rounding) <= self._cash_increment, (cash, rounding)

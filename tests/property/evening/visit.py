@@ -59,6 +59,8 @@ class Visit:
         self.completed = False
         """False if the order was cancelled, declined or lost in a power cut."""
         self.cancelled_in_ledger = False
+        self.synced = 0
+        """The amount that a payout first restored to the wristband."""
         self.owed_card_refund = False
         """True if the void of a top-up got as far as asking for a refund to the card."""
         self.wristbands_used = []
@@ -112,6 +114,8 @@ class Visit:
                 stated = stated_payments(screen.text)
                 self.moved["voucher"] = stated["voucher"]
                 assert self.moved["cash"] == stated["cash"], screen
+            case "balance_synced" | "green" | "paid_before_restart" if screen.fields["operation"] == "reissue":
+                self.synced, self._is_over = screen.fields["amount_minor"], screen.name != "balance_synced"
             case "paid" | "sold_before_restart":
                 self._read_completion(screen)
             case "green" | "paid_before_restart" if not self._is_cancelling:

@@ -45,6 +45,7 @@ from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.terms import VenueTerms
+from reader.wristbands.unlogged_records import is_unposted_write
 from tests.support.factory import EnrolledDevice, LogWriter, Venue
 
 EUR = Currency("EUR", 2)
@@ -383,6 +384,12 @@ class _FakeVenue:
 
     def card_refunds_due(self, serial):
         return [due.refund for due in self._bar.world.card_refunds(self._bar.view).due(serial)]
+
+    def is_unposted_write(self, card, record_hash):
+        return is_unposted_write(self._bar.view, card, record_hash)
+
+    def unexplained_records(self, card, on_chip):
+        return ()
 
     def voucher_uses(self, number: bytes) -> list[Redemption]:
         return self._bar.world.vouchers(self._bar.view).uses(number)

@@ -170,6 +170,8 @@ class Reader(Counter):
         """Serve a guest who waits for an online check. Return the amount of the tap, or 0 if it was declined."""
         self.ring(operation, amount_minor, about)
         screens = self.hold(chip)
+        if TapNotice.BALANCE_SYNCED in notices(screens):
+            screens = self.hold(chip)
         if TapNotice.CHECK_NEEDED in notices(screens):
             self.site.sync(self)
             self.wait(1)

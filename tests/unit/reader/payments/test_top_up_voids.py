@@ -50,7 +50,9 @@ def day(till):
 
 
 def top_up(till, amount_minor=50_000, *, by_card=False, chip=None):
-    chip = chip or till.world.chip(0)
+    """Top up at a venue whose offline ceiling lets a till void all of it without an online check."""
+    chip, terms = chip or till.world.chip(0), till.world.terms
+    till.world.terms = replace(terms, stated=replace(terms.stated, offline_ceiling_minor=100_000))
     till.ring(Operation.TOP_UP, amount_minor)
     if by_card:
         till.happens(Pay(CARD))
@@ -278,16 +280,22 @@ def test_void_counts_towards_the_payout_cap(world, bar):
         assert greens(bar.hold(chip))
 
 
-def test_void_works_offline_and_uses_up_no_offline_limit(tmp_path):
+def test_offline_voids_and_sales_share_the_ceiling_although_no_acknowledgement_has_arrived(tmp_path):
     with closing(Site(tmp_path)) as site:
         till, bar = site.reader("till"), site.reader("bar")
-        till.is_online = bar.is_online = False
-        chip = top_up(till)
-        for corrected_minor in (31_000, 15_000):
-            correct(till, corrected_minor)
-            assert greens(till.hold(chip))
-        bar.replica.pull(till.replica)
-        assert [bar.pay(chip, 5000) for _ in range(3)] == [5000] * 3
+        till.is_online = False
+        chip = site.top_up(till, 50_000)
+        site.gateway.pull(till.replica)  # The courier does not come back.
+        site.sync(bar)
+        copy = chip.clone()
+        assert sum(bar.pay(copy, 5000) for _ in range(10)) == 50_000
+        correct(till)
+        assert decline_reason(till.hold(chip)) is DeclineReason.CHECK_UNANSWERED
+        correct(till, 40_000)
+        assert greens(till.hold(chip))
+        correct(till, 30_000)
+        assert decline_reason(till.hold(chip)) is DeclineReason.CHECK_UNANSWERED
+        assert [till.pay(chip, 5000) for _ in range(2)] == [5000, 0]
 
 
 def test_void_of_a_settled_top_up_needs_a_check_above_the_ceiling(tmp_path):
@@ -304,8 +312,12 @@ def test_void_of_a_settled_top_up_needs_a_check_above_the_ceiling(tmp_path):
         site.sync(till)
         till.wait(1)
         assert greens(till.hold(chip))
-        bar.replica.pull(till.replica)
-        assert bar.pay(chip, 5000)
+        assert bar.pay(chip.clone(), 2500), "the record's counters do not include the void"
+        site.sync(till)
+        other = site.reader("other bar")
+        other.is_online = False
+        other.replica.pull(till.replica)
+        assert other.pay(chip, 5000)
 
 
 def test_credit_without_a_receipt_has_its_own_cap(world, bar):

@@ -1,9 +1,11 @@
-"""How often a reader looks for a new night."""
+"""How often a reader looks for a new night, and when it closes one by itself."""
 
 import pytest
 import trio
 
-from mesh.core.kinds import Role
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.device.closing import reader_night
+from mesh.entries.tap_body import AbortBody
 from mesh.shell.devices.device import open_device
 from mesh.shell.system.runtime import Runtime
 from reader.program import night
@@ -27,3 +29,17 @@ async def test_costly_looks_that_change_nothing_are_spaced_out(tmp_path, monkeyp
         with trio.CancelScope() as scope:
             await night.NightKeeper(device, list, lambda: False).follow(pytest.fail, pytest.fail)
     assert looks[1] - looks[0] == pytest.approx(cost_s + pause_s)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+async def test_late_entry_leaves_the_night_as_staff_left_it(tmp_path, is_closed):
+    directory = Venue().device("till", Role.TILL).write_directory(tmp_path / "till")
+    async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
+        await night.resume_night(device)
+        keeper = night.NightKeeper(device, list, lambda: False)
+        if is_closed:
+            await keeper.close()
+        async with keeper.staying_closed():
+            await device.append(Lane.MONEY, Kind.ABORT, AbortBody(bytes(16), bytes(32)).encode())
+            assert not reader_night(device.views, device.certificate).is_closed
+        assert reader_night(device.views, device.certificate).is_closed == is_closed

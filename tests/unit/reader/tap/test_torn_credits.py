@@ -109,6 +109,40 @@ def test_torn_void_and_top_up_reach_the_account_of_a_replaced_wristband(world, b
         assert balance(bar, chip) == owed_minor and not bar.stored and not bar.tick()
 
 
+def cancel_top_up(bar, chip, **trouble):
+    bar.ring(Operation.TOP_UP, 5000)
+    bar.hold(chip, **trouble)
+    assert "did you keep the money? Type 'kept' or 'not-kept'." in format_line(bar.cancel()[0], EUR)
+
+
+@scenario
+def test_kept_cash_is_remembered_until_the_wristband_returns(world, bar):
+    written, unwritten, other = world.chip(100), world.chip(100), world.counter("bar B")
+    for chip, trouble in ((written, {"away_after_write": True}), (unwritten, {"torn_after": 10})):
+        cancel_top_up(bar, chip, **trouble)
+        assert notices(bar.served()) == [TapNotice.MONEY_KEPT] and not bar.restart()
+        other.sale(50)
+        assert greens(other.hold(chip))
+    assert greens(bar.hold(written)) and balance(bar, written) == 5050 and not bar.tick()
+    bar.ring(Operation.PAYOUT, 0)
+    assert "Top up EUR 50.00 again without payment" in reds(bar.hold(unwritten))[0].refusal.staff
+    assert balance(bar, unwritten) == 50 and not bar.stored and not world.conflicts()
+
+
+@scenario
+def test_question_about_the_money_ends_with_the_next_order(world, bar):
+    first, second, other = world.chip(100), world.chip(100), world.counter("bar B")
+    cancel_top_up(bar, first, away_after_write=True)
+    bar.sale(50)
+    assert greens(bar.hold(second)) and notices(bar.not_served()) == [TapNotice.NOTHING_TO_ANSWER]
+    cancel_top_up(bar, second, away_after_write=True)
+    bar.mistype()
+    assert notices(bar.not_served()) == [TapNotice.MONEY_RETURNED]
+    other.sale(50)
+    other.hold(first)
+    assert notices(bar.tick()) == [TapNotice.CREDIT_POSTED] and not bar.stored
+
+
 def test_older_copy_does_not_disprove_a_top_up_that_was_spent(world, bar):
     other, chip = world.counter("bar B"), world.chip(100)
     older = chip.clone()

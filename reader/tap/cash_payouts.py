@@ -1,0 +1,50 @@
+"""A cash payout pays the account, if the till can explain every write to the wristband. Otherwise it pays the record.
+
+No tap can take more than a record has, so a wristband that shows too little first gets a balance sync. That tap has
+no green light. The payout is then armed again, and completes if the wristband stays on the reader.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from hashlib import sha256
+
+from mesh.core.kinds import Operation
+from mesh.entries.tap_body import TAP_ID_BYTES
+from reader.card import ValidWristband
+from reader.orders.intent import Basket, Intent
+from reader.orders.order_id import nonce_with_id, order_id_of
+from reader.tap.events import Show, TapNotice
+from reader.tap.state import TapContext, TapState, Transition, close_intent, order_notice
+from reader.wristbands.authorisation import PresentedWristband, check_wristband
+
+
+def owed_minor(basket: Basket, presented: PresentedWristband, context: TapContext) -> int | None:
+    """Return what a cash payout should pay, if this is one for a usable wristband whose account is known exactly."""
+    if basket.operation is not Operation.PAYOUT or basket.corrects is not None or context.terms is None:
+        return None
+    is_usable = check_wristband(presented, context.terms, context.name_of) is None
+    return presented.settlement.exact_minor() if is_usable else None
+
+
+def sync_before(payout: Basket, presented: PresentedWristband, account_minor: int | None) -> Basket | None:
+    """Return the balance sync that must precede a payout, if any."""
+    view = presented.view
+    if account_minor is None or not isinstance(view, ValidWristband) or account_minor <= view.record.balance:
+        return None
+    record = view.record.encode()
+    return Basket(Operation.REISSUE, account_minor, _sync_tap_id(payout, record), record, presented.card)
+
+
+def resume_after_sync(state: TapState, committed: Intent, context: TapContext) -> Transition | None:
+    """Arm the payout again if this tap was its balance sync. Otherwise return None."""
+    payout = state.waiting_payout
+    if payout is None or committed.tap_id != _sync_tap_id(payout, committed.about):
+        return None
+    payout = replace(payout, amount_minor=0, card=committed.card)
+    state, dropped = close_intent(replace(state, waiting_payout=None), committed, payout, context)
+    return state, (Show(order_notice(TapNotice.BALANCE_SYNCED, committed)), *dropped)
+
+
+def _sync_tap_id(payout: Basket, record: bytes) -> bytes:
+    return nonce_with_id(sha256(payout.tap_id + record).digest()[:TAP_ID_BYTES], order_id_of(payout))
