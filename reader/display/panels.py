@@ -166,8 +166,8 @@ def _idle(
     new_orders = () if state.partial else order_choices(abilities)
     if (top_up := state.open_question) is not None:
         amount, answers = currency.format(top_up.cash_minor or top_up.amount_minor), (Choice.SERVED, Choice.NOT_SERVED)
-        attendee = _("Please tap your wristband again.")
-        return Panel(Light.AMBER, _("MONEY KEPT?"), amount, attendee, ASK_KEPT, (*answers, *new_orders))
+        request = _("Please tap your wristband again.")
+        return Panel(Light.AMBER, _("MONEY KEPT?"), amount, request, ASK_KEPT, (*answers, *new_orders))
     green_now = state.phase.intent.tap_id if isinstance(state.phase, Acknowledging) else b""
     if unseen := [intent for intent in state.committed_intents if intent.tap_id != green_now]:
         return _paid_before_restart(unseen[-1], currency, (Choice.SERVED, *new_orders))

@@ -1,6 +1,7 @@
 """Tap amounts that depend on the presented wristband.
 
-A payout takes the whole balance. A reissue onto the same wristband (a correction) adds the difference to its account.
+A payout takes the whole balance, unless the account is known to have less. A reissue onto the same wristband (a
+correction) adds the difference to its account.
 """
 
 from __future__ import annotations

@@ -3,9 +3,8 @@
 import pytest
 import trio
 
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.device.closing import reader_night
-from mesh.entries.tap_body import AbortBody
 from mesh.shell.devices.device import open_device
 from mesh.shell.system.runtime import Runtime
 from reader.program import night
@@ -32,14 +31,17 @@ async def test_costly_looks_that_change_nothing_are_spaced_out(tmp_path, monkeyp
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-async def test_late_entry_leaves_the_night_as_staff_left_it(tmp_path, is_closed):
-    directory = Venue().device("till", Role.TILL).write_directory(tmp_path / "till")
+async def test_late_entry_leaves_the_night_as_staff_left_it(tmp_path, world, bar, is_closed):
+    bar.ring(Operation.TOP_UP, 5000)
+    bar.hold(world.chip(0), away_after_write=True)
+    (top_up,) = bar.machine.torn_intents
+    directory = bar.signer.write_directory(tmp_path / "till")
     async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
         await night.resume_night(device)
         keeper = night.NightKeeper(device, list, lambda: False)
         if is_closed:
             await keeper.close()
         async with keeper.staying_closed():
-            await device.append(Lane.MONEY, Kind.ABORT, AbortBody(bytes(16), bytes(32)).encode())
+            await device.append(Lane.MONEY, Kind.TAP, top_up.tap_body())
             assert not reader_night(device.views, device.certificate).is_closed
         assert reader_night(device.views, device.certificate).is_closed == is_closed
