@@ -87,6 +87,7 @@ from mesh.entries.device_return import DeviceReturn, decode_device_return
 from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.entries.health import Fault, Health, decode_health
 from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
+from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason, decode_manager_adjustment
 from mesh.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType, decode_night_mark, decode_sign_off
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.receipt_print import PrintBody, decode_print
@@ -343,6 +344,20 @@ PLAIN: Final = {
         lambda data: decode_reissue_override(data).encode(),
         (ReissueOverride(bytes(8), 3000, 7).encode(),),
         bytes_max=48,
+    ),
+    "manager's adjustment": Target(
+        lambda data: decode_manager_adjustment(data).encode(),
+        (
+            ManagerAdjustment(
+                reason=Reason.MISSING_TAPS,
+                subject=bytes(16),
+                card=bytes(8),
+                serial=7,
+                gap=GapExtent(2, 4, (bytes(16),)),
+            ).encode(),
+            ManagerAdjustment(reason=Reason.CORRECTION, subject=bytes(16), trader="Tacos", trader_minor=-5).encode(),
+        ),
+        bytes_max=256,
     ),
     "top-up credit": Target(
         lambda data: decode_top_up_credit(data).encode(),

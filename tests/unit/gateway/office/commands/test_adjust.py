@@ -1,0 +1,230 @@
+"""Write-offs, `tapmesh adjust` and its page, against what guests and traders really paid and sold."""
+
+import json
+import shutil
+
+import pytest
+
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.rules import RULES_ACCOUNTS, RULES_LATEST
+from mesh.shell.service.night import open_holdings
+from mesh.shell.storage.store import REPLICA_FILE
+from mesh.views.wristbands.number import wristband_number
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import Wristband
+from tests.support.guest_page import IBAN
+from tests.support.night.closing import tapmesh
+from tests.support.office import running_office
+from tests.support.processes.programs import unwrap
+from tests.support.settlement.trader_event import TraderEvent
+
+
+class Mishap(TraderEvent):
+    """Tacos has Bar A, whose entries do not arrive. The guest has EUR 200.00."""
+
+    def __init__(self, directory, rules=RULES_LATEST):
+        super().__init__(directory, rules=rules)
+        self.dead, self.other = self.bars
+        self.late.add(self.dead)
+        self.number = wristband_number(self.guest.card)
+        self.run("assign", "Tacos", "Bar A")
+
+    def sell_unseen(self, amount_minor, band=None):
+        """Sell at Bar A. A sale of 1.00 at the till then logs its record."""
+        tap = (band or self.guest).sell(self.dead.log, amount_minor)
+        (band or self.guest).sell(self.till.log, 100)
+        return tap
+
+    def deliver(self):
+        for path in [*self.home.glob(f"manager/{REPLICA_FILE}*"), *self.home.glob("manager/checkpoint*")]:
+            path.unlink()
+        store_logs(self.home / "manager", *(log for log in self.logs if all(log not in bar.logs for bar in self.late)))
+
+    def command(self, *words, code=0):
+        self.deliver()
+        return unwrap(tapmesh(*words, "--venue", self.home, "--no-mdns", "--interface=127.0.0.1", code=code))
+
+    def listed(self):
+        return json.loads(tapmesh("adjust", "list", "--venue", self.home, "--json"))["adjustments"]
+
+    def books(self):
+        """Return the ledger's debt to guests, its suspense, and what Tacos is due."""
+        due = self.due()["Tacos"]
+        accounts = json.loads(tapmesh("settlement", "show", "--dir", self.ledger, "--json"))["accounts"]
+        return -accounts["card_liability"], accounts["suspense"], due
+
+    def balance(self):
+        with open_holdings(self.home / "manager") as holdings:
+            return holdings.views.cards.account(self.guest.card).balance_minor
+
+    def revoke_bar_a(self):
+        self.office.append(Kind.REVOCATION, self.venue.revocation(self.dead.device))
+
+
+@pytest.fixture(autouse=True)
+def no_device_in_reach(monkeypatch):
+    monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
+
+
+@pytest.fixture
+def event(tmp_path):
+    return Mishap(tmp_path)
+
+
+@pytest.mark.parametrize("mac_key", [None, bytes(16)], ids=["signed", "mac"])
+def test_write_off_pays_the_trader_once_even_if_the_reader_is_found(event, mac_key):
+    band = Wristband(event.venue, 2, mac_key)
+    band.issue(event.till.log, 50_00)
+    event.sell_unseen(30_00, band)
+    assert "Missing taps Bar A 1 EUR -30.00 EUR 30.00" in event.command("night", "write-off", "Bar A", "--dry-run")
+    assert event.listed() == []
+    assert "Signed 1 adjustment." in event.command("night", "write-off", "Bar A")
+    assert event.books() == (219_00, 0, 30_00)
+    event.late.clear()
+    assert event.books() == (219_00, 0, 30_00)
+
+
+def test_two_offices_post_one_gap_once(event, tmp_path):
+    event.sell_unseen(30_00)
+    for event.home in (shutil.copytree(event.home, tmp_path / "copy"), event.home):
+        assert "Signed 1" in event.command("adjust", "missing-taps", "Bar A")
+        event.upload()
+    assert "Nothing was signed" in event.command("adjust", "missing-taps", "Bar A")
+    assert event.books() == (169_00, 0, 30_00)
+
+
+def test_sale_that_turns_out_to_be_cancelled_is_given_back(event):
+    torn = event.guest.propose(event.dead.device, Operation.SALE, 30_00)
+    event.guest.sealed = torn.written
+    event.dead.log.abort(torn.tap_id, torn.written)
+    event.guest.sell(event.till.log, 100)
+    assert "Signed 1" in event.command("night", "write-off", "Bar A")
+    event.late.clear()
+    assert event.books() == (199_00, 0, 0)
+
+
+def test_gap_of_two_lost_devices_needs_a_decision_and_reopens_when_one_is_found(event):
+    event.late.add(event.other)
+    event.guest.sell(event.other.log, 7_00)
+    event.sell_unseen(30_00)
+    assert "Another device could have made them" in event.command("night", "write-off", "Bar A", "Bar B")
+    assert event.listed() == []
+    event.command("adjust", "missing-taps", "--decide=accept", "--bar=Bar B")
+    assert event.books() == (162_00, 0, 0)
+    event.late.remove(event.other)
+    event.command("adjust", "missing-taps")
+    assert event.books() == (162_00, 0, 30_00)
+
+
+def test_device_in_service_is_not_posted_unless_it_is_named(event):
+    event.sell_unseen(30_00)
+    printed = event.command("adjust", "missing-taps", "--decide=reject")
+    assert "may still sync" in printed and "Nothing was signed" in printed
+
+
+@pytest.mark.parametrize("has_arrived", [False, True], ids=["missing", "untrusted"])
+@pytest.mark.parametrize(("verdict", "balance"), [("accept", 218_00), ("sales-only", 168_00), ("reject", 198_00)])
+def test_manager_decides_on_a_stolen_tills_taps(event, has_arrived, verdict, balance):
+    event.sell_unseen(30_00)
+    event.guest.top_up(event.dead.log, 50_00)
+    event.guest.sell(event.till.log, 100)
+    event.revoke_bar_a()
+    if has_arrived:
+        event.late.clear()
+    assert "Nothing was signed" in event.command("adjust", "missing-taps")
+    event.command("adjust", "missing-taps", "--decide", verdict)
+    assert event.books()[:2] == (balance, 0)
+
+
+def test_decision_about_one_wristband_can_be_revised(event):
+    event.sell_unseen(30_00)
+    event.command("night", "write-off", "Bar A")
+    assert "--decide reject" in event.command("adjust", "cancel", event.listed()[0]["id"], code=2)
+    for verdict, balance in (("reject", 199_00), ("accept", 169_00)):
+        event.command("adjust", "missing-taps", "--wristband", event.number, "--decide", verdict)
+        assert event.balance() == balance
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_credited_top_up_and_its_gap_count_once(event, step):
+    event.guest.top_up(event.dead.log, 50_00)
+    event.sell_unseen(20_00)
+    event.command("adjust", "missing-taps")
+    tapmesh("venue", "retire", "Bar A", "--venue", event.home)
+    credit = "cases", "credit-top-up", event.number, "50", "--till=Bar A"
+    for words in [credit, ("night", "write-off", "Bar A")][::step]:
+        event.command(*words)
+    assert event.books() == (229_00, 0, -30_00)
+
+
+def test_clones_posted_purchase_is_not_the_guests(event):
+    event.sell_unseen(30_00, event.guest.clone())
+    event.guest.sell(event.other.log, 5_00)
+    assert "Signed 1" in event.command("night", "write-off", "Bar A")
+    event.command("cases", "resolve", event.number, "credit", "--keep=Bar B")
+    assert event.books() == (195_00, 0, 30_00)
+
+
+def test_earlier_rules_post_nothing(tmp_path):
+    event = Mishap(tmp_path, RULES_ACCOUNTS)
+    event.sell_unseen(30_00)
+    assert "--newest-rules" in event.command("night", "write-off", "Bar A")
+    assert "--newest-rules" in event.command("adjust", "missing-taps", code=2)
+    assert event.books() == (199_00, 0, 0)
+
+
+def test_payments_and_corrections_count_once_and_can_be_cancelled(event):
+    refund = "adjust", "correct", "6,50", "--from=bar:bar a", f"--to=Wristband:{event.number}", "--note=flat beer"
+    event.command(*refund)
+    assert "already recorded" in event.command(*refund)
+    event.command("adjust", "correct", "40", "--to=trader:tacos", "--note=power cut")
+    event.command("adjust", "paid", event.number, "100")
+    assert event.books() == (106_50, 0, 33_50)
+    assert "Venue Tacos EUR 40.00 power cut" in unwrap(tapmesh("adjust", "list", "--venue", event.home))
+    for adjustment in event.listed():
+        event.command("adjust", "cancel", adjustment["id"])
+    assert (event.listed(), event.books()) == ([], (200_00, 0, 0))
+
+
+def test_bad_requests_sign_nothing(event):
+    for cause, *words in (
+        ("has only EUR 200.00", "paid", event.number, "200.01"),
+        ("above 0", "paid", event.number, "0"),
+        ("one line", "paid", event.number, "1", "--note=a\nb"),
+        ("needs a note", "correct", "5", "--to=trader:Tacos"),
+        ("no trader is named", "correct", "5", "--to=trader:Pizza", "--note=x"),
+        ("must be venue", "correct", "5", "--to=Tacos", "--note=x"),
+        ("two different kinds", "correct", "5", "--note=x"),
+        ("has not ended", "expire"),
+    ):
+        assert cause in event.command("adjust", *words, code=2)
+    assert event.listed() == []
+
+
+def test_only_unclaimed_balances_expire(event, tmp_path):
+    Wristband(event.venue, 2).issue(event.till.log, 8_00)
+    event.logs.append(acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0)))
+    event.command("night", "write-off", "Till", "Bar A", "Bar B")
+    event.command("night", "end-event")
+    (tmp_path / "claims.csv").write_text(f"wristband,name,iban\n{event.number},Ann,{IBAN}", "utf-8")
+    tapmesh("payouts", "import", tmp_path / "claims.csv", "--venue", event.home)
+    assert "EUR 200.00 stays owed" in event.command("adjust", "expire")
+    assert event.books() == (200_00, 0, 0)
+    assert "restores EUR 8.00" in event.command("adjust", "restore")
+    assert event.books() == (208_00, 0, 0)
+
+
+def test_pages_preview_and_sign(event):
+    event.sell_unseen(30_00)
+    event.command("adjust", "missing-taps")
+    with running_office(event.home) as browser:
+        form = {"device": str(event.dead.serial), "decision": "lost"}
+        preview = browser.submit(browser.get("/closing"), "/closing/sign-off", **form)
+        assert "Missing taps Bar A 1 EUR -30.00 EUR 30.00" in preview.text
+        assert "Signed 1 adjustment" in browser.confirm(preview).text
+        form = {"amount": "4", "to_name": "Tacos", "note": "<b>ice"}
+        browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/correct", **form))
+        page = browser.wait_for("/adjustments", "Venue Tacos EUR 4.00 <b>ice")
+        browser.confirm(browser.submit(page, "/adjustments/cancel"))
+        browser.confirm(browser.submit(page, "/adjustments/paid", wristband=event.number, amount="169"))
+    assert event.books() == (0, 0, 30_00)
