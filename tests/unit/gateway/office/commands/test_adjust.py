@@ -14,6 +14,7 @@ from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN
 from tests.support.night.closing import tapmesh
+from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.processes.programs import unwrap
 from tests.support.settlement.trader_event import TraderEvent
@@ -86,7 +87,8 @@ def test_write_off_pays_the_trader_once_even_if_the_reader_is_found(event, mac_k
 
 def test_two_offices_post_one_gap_once(event, tmp_path):
     event.sell_unseen(30_00)
-    for event.home in (shutil.copytree(event.home, tmp_path / "copy"), event.home):
+    for home in (shutil.copytree(event.home, tmp_path / "copy"), event.home):
+        event.home = home
         assert "Signed 1" in event.command("adjust", "missing-taps", "Bar A")
         event.upload()
     assert "Nothing was signed" in event.command("adjust", "missing-taps", "Bar A")
