@@ -65,7 +65,7 @@ def in_effect(
     `taps` are all its stored taps, `suspense` has (wristband, written record) pairs, and `aborted` has records.
     """
     latest: dict[tuple[int, bytes], Adjustment] = {}
-    for one in sorted(signed, key=lambda one: -one.number):
+    for one in sorted(signed, key=lambda one: (-one.number, abs(one.balance) if one.reason == OWN_PURCHASES else 0)):
         latest.setdefault((one.reason, one.subject), one)
     standing = []
     for one in latest.values():

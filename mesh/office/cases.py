@@ -14,15 +14,17 @@ from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
 from mesh.entries.wristband_record import key_id
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.office.manager import open_manager
+from mesh.office.manager import append_entries, open_manager
 from mesh.office.state import OfficeState
 from mesh.shell.devices.device import Device
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, find_device, open_authority
 from mesh.shell.service.cases import open_cases
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
+from mesh.views.night.nights import current_night, find_nights
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.cases import BranchTap, DoubleSpendCase, select_wristband
+from mesh.views.wristbands.charges import ChargeDraft, draft_charge, follow_decision
 from mesh.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
 from mesh.views.wristbands.other_hands import list_taps, select_dispute
 from mesh.views.wristbands.reimbursements import preview_decision
@@ -39,11 +41,16 @@ class RecordedDecision:
     """The names of the devices that will ignore the decision until they are updated."""
     disputed: tuple[BranchTap, ...]
     """The posted taps that were not the guest's."""
+    charge: ChargeDraft | None = None
+    """The transfers between the wristband and its replacements that follow from the decision."""
 
     @property
     def after(self) -> DoubleSpendCase:
         """The case with the wristband's new account."""
-        return replace(self.before, account=self.draft.account)
+        account = self.draft.account
+        if self.charge is not None:
+            account = replace(account, balance_minor=self.charge.balances[self.before.card][1])
+        return replace(self.before, account=account)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,14 +83,35 @@ async def record_decision(
         with open_cases(venue / MANAGER_DIRECTORY) as source:
             selection = select_dispute(source, name, keep, first, last)
             draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
+            charge = follow_decision(source, selection.case, draft, config)
+            draft = replace(draft, is_new=draft.is_new or charge is not None)
             taps = () if action is CaseAction.WRITE_OFF else list_taps(source, selection.case.card)
         posted = (tap for tap in taps if tap.transaction.is_posted)
         disputed = tuple(tap for tap in posted if tap.transaction.written in draft.decision.disputed)
         outdated = _outdated_devices(device.views, min(config.rules, RULES_ACCOUNTS))
-        review(planned := RecordedDecision(selection.case, draft, config.currency, outdated, disputed))
+        review(planned := RecordedDecision(selection.case, draft, config.currency, outdated, disputed, charge))
         if draft.is_new:
-            await device.append(Lane.CONTROL, draft.decision.kind, draft.decision.encode())
+            transfers = [] if charge is None else _charge_entries(device.views, charge)
+            await append_entries(device, [(draft.decision.kind, draft.decision.encode()), *transfers])
         return planned
+
+
+async def record_charge(
+    venue: Path, name: str, amount: str | None, review: Callable[[ChargeDraft], None] = lambda planned: None
+) -> ChargeDraft:
+    """Charge a replaced wristband's overdraft to its replacement: the suggested amount, unless another is given."""
+    async with _open_deciding_manager(venue) as (device, config):
+        amount_minor = None if amount is None else config.currency.parse(amount)
+        with open_cases(venue / MANAGER_DIRECTORY) as source:
+            charge = draft_charge(source, select_wristband(source, name), config, amount_minor)
+        review(charge)
+        await append_entries(device, _charge_entries(device.views, charge))
+        return charge
+
+
+def _charge_entries(views: DeviceViews, charge: ChargeDraft) -> list[tuple[Kind, bytes]]:
+    night = current_night(find_nights(views)).number
+    return [(Kind.MANAGER_ADJUSTMENT, replace(one, night=night).encode()) for one in charge.adjustments]
 
 
 async def record_top_up_credit(venue: Path, number: str, amount: str, till: str, count: int) -> RecordedTopUpCredit:

@@ -54,6 +54,8 @@ class Payable:
     holds: tuple[Hold, ...]
     payouts: tuple[SignedPayout, ...]
     is_replaced: bool
+    held_back_minor: int = 0
+    """A further amount, which waits for a decision about a previous wristband."""
 
     def draft(self, run: bytes, claim: bytes, method: PayoutMethod, payee: bytes) -> BankPayout:
         """Return the body that pays `amount_minor`, which must not be 0."""
@@ -80,9 +82,11 @@ def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Pay
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
         Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
     }
-    amount_minor = min(statement.owed_minor, AMOUNT_MINOR_MAX)
+    amount_minor = min(statement.owed_minor - statement.held_back_minor, AMOUNT_MINOR_MAX)
     holds = tuple(hold for hold, applies in reasons.items() if applies)
-    return Payable(card, amount_minor, holds, account.payouts, bool(outgoing_reissues(account)))
+    return Payable(
+        card, amount_minor, holds, account.payouts, bool(outgoing_reissues(account)), statement.held_back_minor
+    )
 
 
 def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntry) -> tuple[Hold, ...]:
@@ -92,7 +96,7 @@ def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntr
     holds = set(_assess(views, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
     if rivals_of(payout, cards.account(card).payouts):
         holds.add(Hold.RIVAL_PAYOUT)
-    elif statement.available_minor < statement.paid_before_minor:
+    elif statement.available_minor < statement.paid_before_minor + statement.undecided_minor:
         holds.add(Hold.OVERDRAWN)
     return tuple(hold for hold in Hold if hold in holds)
 

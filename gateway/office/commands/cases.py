@@ -13,6 +13,7 @@ from click.core import ParameterSource
 
 from gateway.office.commands.publish import (
     Publication,
+    decide_and_publish,
     fetch_entries,
     network_options,
     report_publication,
@@ -26,8 +27,10 @@ from gateway.office.text.cases_json import (
     history_document,
     proof_fields,
     recorded_fields,
+    show_document,
     top_up_credit_fields,
 )
+from gateway.office.text.charges import charge_fields, charge_lines
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import DIRECTORY, FILE, venue_option
@@ -36,7 +39,7 @@ from mesh.core.certificate import parse_venue_root
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX
-from mesh.office.cases import record_decision, record_top_up_credit
+from mesh.office.cases import record_charge, record_decision, record_top_up_credit
 from mesh.office.location import is_venue, remember_venue
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
@@ -44,7 +47,7 @@ from mesh.shell.service.cases import open_cases
 from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
 from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
-from mesh.views.wristbands.cases import find_cases, match_cases, prove_case, select_case, select_wristband
+from mesh.views.wristbands.cases import find_cases, prove_case, select_case, select_wristband
 from mesh.views.wristbands.evidence import InvalidProof, verify_proof
 
 _ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "write-off": CaseAction.WRITE_OFF}
@@ -128,7 +131,7 @@ def show(name: str, *, as_json: bool, **location: Any) -> None:
     A wristband's number shows all of its cases. Times are by each reader's clock, in this machine's time zone.
     """
     with exit_on_error(), open_cases(_source_directory(**location)) as source:
-        document = cases_document(source, match_cases(name, find_cases(source)))
+        document = show_document(source, name)
     if as_json:
         print_json(document)
     else:
@@ -249,11 +252,12 @@ def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
 
 @cases.command()
 @click.argument("name", metavar="CASE")
-@click.argument("action", type=click.Choice(list(_ACTIONS), case_sensitive=False))
+@click.argument("action", type=click.Choice([*_ACTIONS, "charge"], case_sensitive=False))
 @venue_option
 @click.option("--keep", metavar="BRANCH", help="The guest's own branch: its id in 'cases show', or its first bar.")
 @click.option("--from", "first", metavar="TAP", help="The first tap that was not the guest's: see 'cases history'.")
 @click.option("--to", "last", metavar="TAP", help="The last disputed tap, if the guest got the wristband back.")
+@click.option("--amount", help="The total to charge; 0 withdraws a charge [default: as 'cases show' suggests].")
 @network_options
 @_JSON
 def resolve(
@@ -263,6 +267,7 @@ def resolve(
     keep: str | None,
     first: str | None,
     last: str | None,
+    amount: str | None,
     *,
     as_json: bool,
     **network: Any,
@@ -279,6 +284,8 @@ def resolve(
                wristband stays blocked: reissue it at a till.
     write-off  Nothing is reimbursed, and the wristband stays blocked.
                A negative balance is the venue's loss.
+    charge     The guest's new wristband pays for what the old one spent
+               before it was replaced.
 
     'credit' also works without a double spend, for example if someone used a lost wristband. Give the first tap that
     was not the guest's with --from, or the guest's last tap (or its bar) with --keep.
@@ -289,12 +296,18 @@ def resolve(
       tapmesh cases resolve 3f9a-77c2 credit --keep 5d1e90 --venue ./event
       tapmesh cases resolve 3f9a-77c2 credit --from 25046c --venue ./event
       tapmesh cases resolve 3f9a-77c2 write-off --venue ./event
+      tapmesh cases resolve 3f9a-77c2 charge --venue ./event
     """
     with exit_on_error():
-        if action == "write-off" and (keep, first) != (None, None):
-            raise LocalError("write-off cannot be combined with --keep or --from. Nothing was changed")
+        if action in {"write-off", "charge"} and (keep, first) != (None, None):
+            raise LocalError(f"{action} cannot be combined with --keep or --from. Nothing was changed")
         if last is not None and first is None:
             raise LocalError("--to needs --from. Nothing was changed")
+        if action == "charge":
+            decide_and_publish(venue, network, partial(_charge, venue, name, amount, as_json=as_json))
+            return
+        if amount is not None:
+            raise LocalError("--amount is only for charge. Nothing was changed")
         sync = partial(sync_with_devices, venue, **network, quiet=True)
         publication = fetch_entries(venue, **network)
         recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep, first, last))
@@ -303,6 +316,15 @@ def resolve(
         if publication.reached and recorded.draft.is_new:
             publication = sync()
     _report(venue, publication, recorded_fields(recorded, publication.reached) if as_json else None)
+
+
+def _charge(venue: Path, name: str, amount: str | None, *, as_json: bool) -> bool:
+    charge = trio.run(record_charge, venue, name, amount)
+    if as_json:
+        print_json({"action": "charge", "is_new": bool(charge.adjustments), **charge_fields(charge)})
+    else:
+        echo_lines(charge_lines(charge))
+    return bool(charge.adjustments)
 
 
 @cases.command("credit-top-up")

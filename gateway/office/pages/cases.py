@@ -12,12 +12,13 @@ from gateway.office.handlers import Done, Download, Page, Routes, Submission, Vi
 from gateway.office.replica import Replica
 from gateway.office.text.cases import balance_notes, decision_lines, describe_operation, top_up_note
 from gateway.office.text.cases_find import search_top_ups
-from gateway.office.text.cases_json import Fields, cases_document, history_document, tap_fields
+from gateway.office.text.cases_json import Fields, history_document, show_document, tap_fields
+from gateway.office.text.charges import charge_lines, replacement_rows
 from mesh.core.kinds import Role
 from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError
 from mesh.messages import message_of
-from mesh.office.cases import RecordedDecision, record_decision
+from mesh.office.cases import RecordedDecision, record_charge, record_decision
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.cases import stored_cases
 from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
@@ -30,6 +31,7 @@ from mesh.views.wristbands.cases import (
     select_case,
     select_wristband,
 )
+from mesh.views.wristbands.charges import ChargeDraft
 from mesh.views.wristbands.number import DIGITS, wristband_number
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
@@ -74,8 +76,10 @@ def cases(visit: Visit) -> Page:
 def show_case(visit: Visit) -> Page:
     with visit.replica() as replica:
         source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
-        document = cases_document(source, _cases_named(source, visit.query.get("case", "")))
-    return Page("case.html", cases=document["cases"], **_WORDING)
+        document = show_document(source, visit.query.get("case", ""))
+    return Page(
+        "case.html", cases=document["cases"], replacement=document["replacement"], rows=replacement_rows, **_WORDING
+    )
 
 
 @routes.page("/cases/proof")
@@ -89,6 +93,18 @@ def download_proof(visit: Visit) -> Download:
 
 def _cases_named(source: CaseSource, name: str) -> list[DoubleSpendCase]:
     return match_cases(name, cases_of(source, select_wristband(source, name)))
+
+
+@routes.action("/cases/charge", "Charging the guest")
+def charge(form: Submission) -> Done:
+    def review(planned: ChargeDraft) -> None:
+        number = wristband_number(planned.replaced.card)
+        form.confirm("charge_preview.html", button="Charge", number=number, lines=list(charge_lines(planned)))
+
+    name = form.text("case")
+    recorded = trio.run(record_charge, form.venue, name, form.text("amount") or None, review)
+    page = f"/cases/show?{urlencode({'case': name})}" if recorded.replaced.shortfall_minor else "/cases"
+    return Done(*charge_lines(recorded), to=page)
 
 
 @routes.action("/cases/resolve", "Resolving the case")
@@ -105,7 +121,7 @@ def resolve(form: Submission) -> Done:
     def review(planned: RecordedDecision) -> None:
         disputed = [tap_fields(tap, planned.after.account) for tap in planned.disputed]
         shown = {"number": wristband_number(planned.before.card), "planned": planned, "disputed": disputed}
-        form.confirm("resolve_preview.html", button="Resolve", **shown, **_WORDING)
+        form.confirm("resolve_preview.html", button="Resolve", charge_lines=charge_lines, **shown, **_WORDING)
 
     recorded = trio.run(record_decision, form.venue, name, action, keep, first, last, review)
     page = f"/wristbands?{urlencode({'number': name})}" if first else f"/cases/show?{urlencode({'case': name})}"

@@ -7,6 +7,7 @@ from itertools import zip_longest
 from typing import Final, TypeAlias
 
 from gateway.office.text.cases_json import Fields, tap_fields
+from gateway.office.text.charges import charge_lines, replacement_lines
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.entries.case_decision import CaseAction
@@ -61,6 +62,9 @@ def show_lines(document: Fields) -> Iterator[str]:
             yield from _branch_table(case["branches"][start : start + _BRANCHES_PER_ROW], money)
         yield ""
         yield from _status_lines(case)
+    if replacement := document.get("replacement"):
+        yield from [""] if document["cases"] else []
+        yield from replacement_lines(replacement, money)
 
 
 def search_lines(document: Fields) -> Iterator[str]:
@@ -126,6 +130,12 @@ def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
         yield f"Some taps are missing, so the balance may change. Without them it is {money(account['posted_minor'])}."
     if account["unconfirmed_minor"]:
         yield f"The wristband shows a further credit of {money(account['unconfirmed_minor'])}, which is not confirmed."
+    if account["held_back_minor"]:
+        yield f"{money(account['held_back_minor'])} is held back until the previous wristband's case is resolved."
+    for branch in account.get("branches", ()):
+        if new := branch["replacement"]:
+            used, left = money(new["used_minor"]), money(new["balance_minor"])
+            yield f"The replacement on branch {branch['name']} has spent or paid out {used}, and has {left} left."
 
 
 def _adjustment_row(one: Fields, money: _Money) -> tuple[str, ...]:
@@ -256,6 +266,8 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
             f"A further {money(draft.above_cap_minor)} is above the reimbursement cap. To credit it, raise ",
             ChangeLimits().phrase("'{} --copy-cap' and repeat this command.", "the cap and decide again."),
         )
+    if recorded.charge is not None:
+        yield from charge_lines(recorded.charge)
     yield _next_step(case, action, money)
     yield from _outdated_lines(recorded.outdated_devices)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
+from gateway.office.text.charges import charge_fields, replacement_fields
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.entries.manager_adjustment import Reason
@@ -17,17 +18,24 @@ from mesh.views.wristbands.cases import (
     BranchTap,
     CaseSource,
     DoubleSpendCase,
+    NoSuchCase,
     branch_name,
     case_id,
     cases_of,
+    find_cases,
+    match_cases,
     read_entry,
+    select_wristband,
 )
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.movement_text import describe_items, describe_movement
 from mesh.views.wristbands.movements import Activity, Movement, account_history
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.other_hands import list_taps
-from mesh.views.wristbands.payouts import SignedPayout
+from mesh.views.wristbands.payouts import SignedPayout, paid_out_minor
+from mesh.views.wristbands.reimbursements import net_debit
+from mesh.views.wristbands.replacements import with_successors
+from mesh.views.wristbands.risk import SPENDING
 from mesh.views.wristbands.statement import AccountStatement, wristband_statement
 
 Fields: TypeAlias = dict[str, Any]
@@ -36,6 +44,17 @@ _NO_ORDER: Final[Fields] = {"products": "", "is_top_up_correction": False}
 
 def cases_document(source: CaseSource, cases: Iterable[DoubleSpendCase]) -> Fields:
     return {**_currency_fields(source), "cases": [_case_fields(source, case) for case in cases]}
+
+
+def show_document(source: CaseSource, name: str) -> Fields:
+    """Describe the cases that `name` selects. A replaced wristband may need a decision without a double spend."""
+    try:
+        card = select_wristband(source, name)
+    except NoSuchCase:
+        card = match_cases(name, find_cases(source))[0].card  # Its error says where to look for cases.
+    cases, replacement = list(cases_of(source, card)), replacement_fields(source, card)
+    named = match_cases(name, cases) if cases or replacement is None else []
+    return {**cases_document(source, named), "replacement": replacement}
 
 
 def history_document(source: CaseSource, card: bytes) -> Fields:
@@ -60,6 +79,7 @@ def _balance_fields(account: WristbandAccount, statement: AccountStatement) -> F
         "posted_minor": account.balance_minor,
         "has_missing_taps": statement.has_gaps,
         "unconfirmed_minor": statement.unconfirmed_minor,
+        "held_back_minor": statement.held_back_minor,
     }
 
 
@@ -155,7 +175,7 @@ def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
         "resolution": None if case.resolution is None else case.resolution.value,
         "is_voided": case.conflict.basis is Basis.VOIDED,
         "decision": _decision_fields(source, case),
-        "branches": [_branch_fields(branch, case.account) for branch in case.branches],
+        "branches": [_branch_fields(source, case, branch) for branch in case.branches],
     }
 
 
@@ -181,9 +201,16 @@ def _decision_fields(source: CaseSource, case: DoubleSpendCase) -> Fields | None
     }
 
 
-def _branch_fields(branch: Branch, account: WristbandAccount) -> Fields:
-    taps = [tap_fields(tap, account) for tap in branch.taps]
-    return {"name": branch.name, "spent_minor": branch.spent_minor, "taps": taps}
+def _branch_fields(source: CaseSource, case: DoubleSpendCase, branch: Branch) -> Fields:
+    taps, replacement = [tap_fields(tap, case.account) for tap in branch.taps], None
+    if (new := branch.taps[0].moved_to) is not None:
+        accounts = [*map(source.account, with_successors(source.wristband_source().cards, [new], case.card))]
+        spent_minor = net_debit(tap for one in accounts for tap in one.counted if tap.operation in SPENDING)
+        replacement = {
+            "used_minor": spent_minor + sum(paid_out_minor(one.payouts) for one in accounts),
+            "balance_minor": sum(one.balance_minor for one in accounts),
+        }
+    return {"name": branch.name, "spent_minor": branch.spent_minor, "taps": taps, "replacement": replacement}
 
 
 def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
@@ -225,6 +252,7 @@ def recorded_fields(recorded: RecordedDecision, reached: Sequence[str]) -> Field
         "balance_minor": case.account.balance_minor,
         "credited_minor": case.credited_minor,
         "above_cap_minor": draft.above_cap_minor,
+        "charge": recorded.charge and charge_fields(recorded.charge),
         "is_blocked": case.is_blocked,
         "reached": list(reached),
         "outdated_devices": list(recorded.outdated_devices),

@@ -62,6 +62,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
         "or 'choose' a claim that you know is the guest's."
     ),
+    ClaimHold.UNDECIDED_CHARGE: _CASES,
     ClaimHold.NAME_NOT_LATIN: "Ask the guest how the bank spells the name, and import a new claim.",
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",
 }

@@ -13,7 +13,7 @@ from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.transaction import MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import RECORD_BYTES
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.views.membership.devices import DevicesView
 from mesh.views.register.sales import product_names
 from mesh.views.wristbands.account import WristbandAccount
@@ -74,6 +74,7 @@ class _LedgerWristbands:
     def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
         self._rows, self._logs, self._accounts, self.trust = rows, logs, accounts, logs.trust
         self._history, self.load_tap = cache(accounts.history), cache(logs.tap)
+        self.rules = logs.rules_version
 
     def account(self, card: bytes) -> WristbandAccount:
         return self._history(card)[1].account
@@ -82,6 +83,14 @@ class _LedgerWristbands:
         if all(tx.operation != Operation.REISSUE for tx in self.account(card).counted):
             return []
         return ReissueTracker(self._rows, self._logs, ()).predecessors(card, self.account)
+
+    def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
+        reissues = (tx for tx in self._history(card)[0] if tx.operation == Operation.REISSUE)
+        return frozenset(decode_record(self.load_tap(tx).about).card for tx in reissues)
+
+    def time_ms(self, card: bytes, txn: Transaction) -> int:
+        stored = self._rows.entries(txn.log, txn.seq, txn.seq)
+        return next(decode_entry(data).time_ms for entry_id, data in stored if entry_id.startswith(txn.entry_id))
 
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
         return [(tx, self.load_tap(tx).written[:RECORD_BYTES]) for tx in self._history(card)[0]]

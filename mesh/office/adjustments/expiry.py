@@ -45,6 +45,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     drafts, kept_minor = [], 0
     for card in sorted(views.cards.cards()):
         payable = assess_payable(views, card, read_entry)
+        kept_minor += payable.held_back_minor
         if card in claimed or payable.holds:
             kept_minor += payable.amount_minor
         elif payable.amount_minor:

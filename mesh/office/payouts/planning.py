@@ -38,6 +38,7 @@ class ClaimHold(StrEnum):
     COMPETING = "competing_claims"
     UNKNOWN_WRISTBAND = "unknown_wristband"
     REPLACED_WRISTBAND = "replaced_wristband"
+    UNDECIDED_CHARGE = "undecided_charge"
     NAME_NOT_LATIN = "name_not_latin"
     WITHDRAWN = "claim_ended"
     """Only for a signed payout."""
@@ -49,6 +50,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.COMPETING: "there are competing claims",
     ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
     ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
+    ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
     ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
 }
@@ -106,8 +108,10 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             held.append(HeldBack(wristband, payable.amount_minor, reasons))
         elif payable.amount_minor:
             payments.append(Payment(claim, payable, method))
-        else:
+        elif not payable.held_back_minor:
             nothing_due += 1
+        if payable.held_back_minor:
+            held.append(HeldBack(wristband, payable.held_back_minor, (ClaimHold.UNDECIDED_CHARGE,)))
     return Plan(currency, payments, held, nothing_due, list(_find_obstacles(holdings)))
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.remedies import ListCases, SettleMissingTaps, advise
+from mesh.remedies import ListCases, SettleMissingTaps, ShowCase, advise
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.remedies import at_office
 from mesh.views.night.report import Case, Loss, Problem, Severity
@@ -16,6 +16,7 @@ from mesh.views.night.wristbands import AttributedLoss
 from mesh.views.register.voucher_number import group_digits
 from mesh.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
 from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.replacements import assess_replaced
 
 ITEMS_PER_REASON_MAX: Final = 50
 """The smaller items beyond this number are listed as one, so that the sums stay exact."""
@@ -117,6 +118,18 @@ def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wordin
         if rules >= RULES_ADJUSTMENTS and reason in _SETTLE_WHEN:
             remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))
         yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
+
+
+def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:
+    """Yield a problem for each replaced wristband whose charge a manager must make or revise."""
+    for card in replaced:
+        if (one := assess_replaced(holdings.views.cards, card)) and one.needs_decision:
+            number, suggested = wristband_number(card), wording.money(one.suggested_minor)
+            text = f"Wristband {number} was replaced, and the guest may have received {suggested} twice."
+            if one.charged_minor or not one.suggested_minor:
+                text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
+            remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
+            yield Problem("undecided_charge", Severity.WARNING, number, text, remedy, one.suggested_minor)
 
 
 def _total(losses: Iterable[Loss]) -> int:

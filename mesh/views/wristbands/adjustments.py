@@ -23,9 +23,15 @@ from mesh.views.wristbands.history import ReadRecords
 def latest_adjustments(adjustments: Iterable[SignedAdjustment]) -> list[SignedAdjustment]:
     """Return those of one wristband that nothing supersedes, including lapsed ones."""
     latest: dict[tuple[Reason, bytes], SignedAdjustment] = {}
-    for signed in sorted(adjustments, key=lambda one: (-one.body.number, one.entry_id)):
+    for signed in sorted(adjustments, key=_precedence):
         latest.setdefault((signed.body.reason, signed.body.subject), signed)
     return list(latest.values())
+
+
+def _precedence(signed: SignedAdjustment) -> tuple[int, int, bytes]:
+    """Of two offices' charges the smaller one wins, so that both of its wristbands agree."""
+    body = signed.body
+    return -body.number, abs(body.wristband_minor) if body.reason is Reason.OWN_PURCHASES else 0, signed.entry_id
 
 
 def apply_adjustments(

@@ -6,6 +6,7 @@ from enum import StrEnum
 from typing import Final
 
 from mesh.entries.case_decision import CaseAction
+from mesh.entries.transaction import MOVED_AWAY
 from mesh.views.wristbands.account import (
     ConflictBranches,
     SignedDecision,
@@ -16,12 +17,14 @@ from mesh.views.wristbands.account import (
 from mesh.views.wristbands.decisions import covering_decisions
 from mesh.views.wristbands.disputes import disputable_taps
 from mesh.views.wristbands.reimbursements import credits_for, net_debit
+from mesh.views.wristbands.reissues import reviewed_minor, transferred_minor
 
 
 class Resolution(StrEnum):
     UNBLOCKED = "unblocked"
     CREDITED = "credited"
     WRITTEN_OFF = "written_off"
+    CHARGED = "charged"
     REIMBURSED = "reimbursed"
     """A till has repaid all spending of the other branches, so no decision is needed."""
 
@@ -38,7 +41,12 @@ def find_resolution(
 ) -> tuple[Resolution | None, SignedDecision | None]:
     """Return the resolution, or None while the case is open, and the decision about it."""
     own = next((signed for signed in account.decisions if signed.body.consumed == conflict.consumed), None)
-    if covering := covering_decisions(account, conflict):
+    covering, charged_minor = covering_decisions(account, conflict), transferred_minor(account)
+    is_reviewed = reviewed_minor(account) == max(0, charged_minor - account.balance_minor)
+    is_use_after_reissue = sorted(tap.operation == MOVED_AWAY for tap in conflict.facts) == [False, True]
+    if is_reviewed and is_use_after_reissue and (charged_minor or not covering):
+        return Resolution.CHARGED if charged_minor else Resolution.WRITTEN_OFF, None
+    if covering:
         decision = own if own is not None and own in covering else covering[0]
         return _RESOLUTIONS[decision.body.action], decision
     return (Resolution.REIMBURSED if _is_reimbursed(account, conflict) else None), own

@@ -189,6 +189,10 @@ class DoubleSpendCase:
         return sorted(branch.is_reissue for branch in self.branches) == [False, True]
 
     @property
+    def is_double_reissue(self) -> bool:
+        return sum(branch.is_reissue for branch in self.branches) > 1
+
+    @property
     def is_blocked(self) -> bool:
         """True if no copy of the wristband can pay, because of this case or another one."""
         return self.is_replaced or bool(blocking_conflicts(self.account))

@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from mesh.core.chain import EntryBatch, Fields
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.aborted_credit import decode_aborted_credit
-from mesh.entries.fields import BODY, KIND, SEQ
+from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.tap_body import TapValues, decode_abort, decode_tap, decode_taps
 from mesh.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue, validate_taps
@@ -92,7 +92,9 @@ class WristbandIngest:
             card, consumed = result
             tap_id, operation, amount, witness, written, _ = values
             parent = witness[PARENT_OF_READ]
-            packed = pack(consumed, tap_id, identifier, number, fields[SEQ], amount, operation, written, parent)
+            packed = pack(
+                consumed, tap_id, identifier, number, fields[SEQ], amount, operation, written, parent, fields[TIME_MS]
+            )
             stored = by_wristband.get(card) or read(card)
             if stored is None:
                 by_wristband[card if intern is None else intern(card)] = packed if intern is None else intern(packed)
@@ -114,7 +116,7 @@ class WristbandIngest:
 
         def add(card: bytes, consumed: bytes, operation: int) -> None:
             details = (number, fields[SEQ], tap.amount_minor, operation, tap.written, tap.witness[PARENT_OF_READ])
-            packed = PACKED.pack(consumed, tap.tap_id, identifier, *details)
+            packed = PACKED.pack(consumed, tap.tap_id, identifier, *details, fields[TIME_MS])
             records = None if operation == MOVED_AWAY else (tap.witness, tap.written)
             self._add_checked(card, self._state.packed.get(card) or b"", packed, to_check, records)
 

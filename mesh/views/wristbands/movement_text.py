@@ -24,7 +24,7 @@ _ACTIVITIES: Final = {
     Reason.PAID_BY_HAND: _("Paid out by the organiser"),
     Reason.EXPIRY: _("Unclaimed balance expired"),
     Reason.CORRECTION: _("Correction by the organiser"),
-    Reason.OWN_PURCHASES: _("Purchases with the previous wristband"),
+    Reason.OWN_PURCHASES: _("Spent or paid out with the replaced wristband"),
 }
 _UNNAMED_ITEMS: Final = {
     LineKind.GOODS: _("Other item"),

@@ -19,7 +19,7 @@ from mesh.replication.trust import TrustView
 from mesh.views.wristbands.packed_transactions import PACKED
 from mesh.views.wristbands.state import WristbandState
 
-_FIELDS: Final = "16x 16s 24x i 14x Q 29x"
+_FIELDS: Final = "16x 16s 24x i 14x Q 37x"
 """The tap id and amount in `PACKED`, and the written record's seq and balance as one number."""
 assert struct.calcsize(">" + _FIELDS) == PACKED.size
 _OPERATIONS: Final = slice(60, None, PACKED.size)

@@ -1,6 +1,6 @@
 """Compact storage for a wristband's transactions.
 
-The transactions are concatenated into one byte string (`held` below) at 111 bytes each, which is one row of
+The transactions are concatenated into one byte string (`held` below) at 119 bytes each, which is one row of
 the checkpoint.
 """
 
@@ -13,8 +13,9 @@ from typing import Final
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.entries.wristband_record import RECORD_BYTES, SHORT_PARENT_BYTES, record_hash
 
-PACKED: Final = struct.Struct(f">16s16s16sIIiB{RECORD_BYTES}s8s")
-"""Consumed hash, tap id, entry id, log number, seq, amount, operation, written record, and the read record's `parent`.
+PACKED: Final = struct.Struct(f">16s16s16sIIiB{RECORD_BYTES}s8sQ")
+"""Consumed hash, tap id, entry id, log number, seq, amount, operation, written record, the read record's `parent`, and
+the entry's time.
 
 The written record is hashed on demand, because hashing it eagerly would take a tenth of the folding time.
 """
@@ -23,6 +24,7 @@ TAP_ID_AT: Final = 16
 _LOG_AT: Final = 48
 _SEQ_AT: Final = 52
 _RECORD_AT: Final = 61
+_TIME_AT: Final = 111
 _COUNTER_END: Final = 17
 """A record begins with its version, wristband and event, and then its 4-byte counter."""
 PARENT_OF_READ: Final = slice(RECORD_BYTES - 8, RECORD_BYTES)
@@ -75,5 +77,5 @@ def _may_fork_exactly(held: bytes, witness: bytes, written: bytes) -> bool:
 
 def canonical_form(held: bytes, log_ids: Mapping[bytes, bytes]) -> bytes:
     """Deduplicate and sort the transactions, with log ids instead of local log numbers, to compare between devices."""
-    rows = {held[position : position + PACKED.size] for position in range(0, len(held), PACKED.size)}
+    rows = {held[position : position + _TIME_AT] for position in range(0, len(held), PACKED.size)}
     return b"".join(sorted(row[:_LOG_AT] + log_ids[row[_LOG_AT:_SEQ_AT]] + row[_SEQ_AT:] for row in rows))

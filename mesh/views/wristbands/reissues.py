@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from mesh.core.tables import Table
-from mesh.entries.manager_adjustment import Reason
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
@@ -53,14 +53,29 @@ def find_predecessors(
 
 def paid_before_reissue_minor(predecessors: Iterable[WristbandAccount]) -> int:
     """Sum the money that was both paid out and moved on, by an office and a till that did not know of each other."""
-    return sum(min(_disposed_minor(old), max(0, -old.balance_minor)) for old in predecessors)
+    return sum(max(0, min(disposed_minor(old) - transferred_minor(old), -old.balance_minor)) for old in predecessors)
 
 
-def _disposed_minor(account: WristbandAccount) -> int:
-    """Sum what was paid out or expired. Adjustments are left out where a double spend may explain the overdraft."""
+def disposed_minor(account: WristbandAccount) -> int:
+    """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count."""
     bodies = [] if account.conflicts else [signed.body for signed in account.adjustments]
-    closing = (one.wristband_minor for one in bodies if one.reason in {Reason.PAID_BY_HAND, Reason.EXPIRY})
-    return paid_out_minor(account.payouts) + max(0, -sum(closing))
+    reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES}
+    return paid_out_minor(account.payouts) - sum(min(0, one.wristband_minor) for one in bodies if one.reason in reasons)
+
+
+def charge_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
+    return [signed.body for signed in account.adjustments if signed.body.reason is Reason.OWN_PURCHASES]
+
+
+def transferred_minor(account: WristbandAccount, new: bytes = b"") -> int:
+    """Sum what charges have moved back to this account from the replacement `new`, or from all of them."""
+    return sum(one.wristband_minor for one in charge_adjustments(account) if one.subject.startswith(one.card + new))
+
+
+def reviewed_minor(account: WristbandAccount) -> int | None:
+    """Return the overdraft that a manager saw at the latest charge. It is the subject of an adjustment of 0."""
+    reviews = [(one.number, one.subject) for one in charge_adjustments(account) if one.card not in one.subject]
+    return int.from_bytes(max(reviews)[1]) if reviews else None
 
 
 def find_duplicate_reissues(

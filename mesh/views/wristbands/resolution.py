@@ -69,7 +69,7 @@ def draft_decision(
         decision = _write_off(case, previous, config, has_paid=has_paid)
     elif kept is None:
         raise CannotResolve("choose the guest's own branch", option(" with --keep"), ": ", branch_choices(case))
-    elif action is CaseAction.CREDIT and kept.is_reissue and _is_double_reissue(case):
+    elif action is CaseAction.CREDIT and kept.is_reissue and case.is_double_reissue:
         raise CannotResolve(
             "this account was reissued twice, and a credit would leave the replacements blocked. Unblock one"
         )
@@ -86,10 +86,6 @@ def draft_decision(
         _check_superseding(case, previous, decision, has_paid=has_paid)
     is_new = previous is None or replace(previous, number=decision.number) != decision
     return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
-
-
-def _is_double_reissue(case: DoubleSpendCase) -> bool:
-    return sum(branch.is_reissue for branch in case.branches) > 1
 
 
 def _previous_decision(case: DoubleSpendCase) -> CaseDecision | None:
@@ -169,7 +165,7 @@ def _check_unblock(
     above_cap_minor: int,
     config: VenueConfig,
 ) -> None:
-    if kept.is_reissue and _is_double_reissue(case):
+    if kept.is_reissue and case.is_double_reissue:
         return  # This unblocks the new wristband that the kept reissue wrote.
     if case.is_replaced:
         raise CannotResolve(

@@ -20,7 +20,7 @@ from mesh.views.wristbands.losses import LossAccount
 from mesh.views.wristbands.missing_writes import unexplained_reads
 from mesh.views.wristbands.reimbursements import credits_for
 
-_SPENDING: Final = frozenset({Operation.SALE, Operation.PAYOUT, Operation.VOID, Operation.REFUND})
+SPENDING: Final = frozenset({Operation.SALE, Operation.PAYOUT, Operation.VOID, Operation.REFUND})
 
 
 class Risk(NamedTuple):
@@ -128,4 +128,4 @@ def _candidates_for_guest(
 
 def _spent(taps: Iterable[Transaction]) -> int:
     """Return purchases and payouts, less voids and refunds. Top-ups and reissues are not set off against them."""
-    return -sum(tap.delta_minor for tap in taps if tap.operation in _SPENDING)
+    return -sum(tap.delta_minor for tap in taps if tap.operation in SPENDING)

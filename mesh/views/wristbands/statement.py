@@ -23,10 +23,9 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
-from mesh.entries.case_decision import CaseAction
 from mesh.entries.manager_adjustment import Reason
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.account import WristbandAccount
@@ -35,6 +34,7 @@ from mesh.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.views.wristbands.gaps import Gap
 from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.views.wristbands.reissues import outgoing_reissues, paid_before_reissue_minor
+from mesh.views.wristbands.replacements import held_back_minor, rejected_reissues, replacements, with_successors
 from mesh.views.wristbands.standing import TapRef
 from mesh.views.wristbands.view import WristbandsView
 from mesh.views.wristbands.witnesses import WitnessedRecord, Wristbands, WristbandSource
@@ -70,6 +70,13 @@ class AccountStatement:
     """The net amount that the gaps add to the posted balance; negative for spending."""
     unconfirmed_minor: int = 0
     """The net credit that only unproven records show. It is not owed until an entry or a manager confirms it."""
+    undecided_minor: int = 0
+    """Spending with a previous wristband that a manager may still charge to this one."""
+
+    @property
+    def held_back_minor(self) -> int:
+        """The part of the balance that cannot be paid out or reissued until then."""
+        return min(self.owed_minor, self.undecided_minor)
 
     @property
     def owed_minor(self) -> int:
@@ -148,6 +155,7 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
         paid_before_minor=paid_before_reissue_minor(cards.predecessors(card)),
         unposted_minor=proven - account.balance_minor,
         unconfirmed_minor=max(0, -withheld_minor),
+        undecided_minor=held_back_minor(cards, card),
     )
 
 
@@ -179,26 +187,14 @@ def _rejected_replacements_minor(cards: Wristbands, card: bytes) -> int:
 
     Their money cannot be spent any more, so it is released to a further reissue of the original account.
     """
-    account = cards.account(card)
-    unblocks = (signed.body for signed in account.decisions if signed.body.action is CaseAction.UNBLOCK)
-    rejected = {record for decision in unblocks for record in decision.disputed}
-    pending = _replacements(cards, card, [one for one in outgoing_reissues(account) if one.written in rejected])
-    blocked = set[bytes]()
-    while pending:
-        if (replacement := pending.pop()) not in {card, *blocked}:
-            blocked.add(replacement)
-            pending += _replacements(cards, replacement, outgoing_reissues(cards.account(replacement)))
+    blocked = with_successors(cards, replacements(cards, card, rejected_reissues(cards.account(card))), card)
     return sum(cards.account(replacement).balance_minor for replacement in blocked)
 
 
 def _spent_from_untrusted_reissues(cards: Wristbands, card: bytes) -> int:
     """Sum the overdrafts of the replacements whose reissue has become invalid, so that this account regained it."""
     invalid = [txn for txn in cards.account(card).uncounted if txn.operation == MOVED_AWAY]
-    return sum(max(0, -cards.account(new).balance_minor) for new in set(_replacements(cards, card, invalid)))
-
-
-def _replacements(cards: Wristbands, card: bytes, reissues: Collection[Transaction]) -> list[bytes]:
-    return [decode_record(written).card for txn, written in cards.taps(card) if txn in reissues] if reissues else []
+    return sum(max(0, -cards.account(new).balance_minor) for new in replacements(cards, card, invalid))
 
 
 def _net_of_credited(debits: Sequence[int], account: WristbandAccount) -> int:

@@ -200,6 +200,10 @@ class WristbandsView:
         written = [values[7] for values in PACKED.iter_unpack(self._state.packed.get(card) or b"")]
         return list(zip(self._transactions(card), written, strict=True))
 
+    def time_ms(self, card: bytes, txn: Transaction) -> int:
+        """Return the time of one of a wristband's transactions, by its author's clock."""
+        return next(int(row[-1]) for row in PACKED.iter_unpack(self._state.packed[card]) if row[2] == txn.entry_id)
+
     def trusted_records(self, card: bytes) -> set[bytes]:
         """Return the records that trusted entries wrote to a wristband, including those of aborted taps."""
         taps = self.taps(card)
@@ -386,8 +390,8 @@ class WristbandsView:
         """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""
         return {txn for card in self._state.packed for txn in self.account(card).counted}
 
-    def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes, bytes]) -> Transaction:
-        consumed, tap_id, entry_id, log, seq, amount, operation, written, _ = packed
+    def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes, bytes, int]) -> Transaction:
+        consumed, tap_id, entry_id, log, seq, amount, operation, written, _, _ = packed
         written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
         author = self._logs.by_number[log].author.key_id
         return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
@@ -414,7 +418,7 @@ class WristbandsView:
 
 
 def _read_records(stored: bytes, txn: Transaction) -> TapRecords:
-    *_, written, parent = next(row for row in PACKED.iter_unpack(stored) if row[2] == txn.entry_id)
+    *_, written, parent, _ = next(row for row in PACKED.iter_unpack(stored) if row[2] == txn.entry_id)
     record = decode_record(written)
     return TapRecords(record.seq - 1, parent, record.allowance_seq)
 
