@@ -89,6 +89,10 @@ class Wording:
             unconfirmed = _("The wristband shows a credit of {amount}. It counts once the organiser has confirmed it.")
             amount = self.currency.format(statement.unconfirmed_minor)
             yield Notice("amber", _("Top-up not confirmed yet"), unconfirmed.format(amount=amount))
+        if statement.held_back_minor:
+            held = _("{amount} was already spent with a previous wristband. The organiser decides who pays for that.")
+            amount = self.currency.format(statement.held_back_minor)
+            yield Notice("amber", _("{amount} is held back").format(amount=amount), held.format(amount=amount))
         if statement.is_replaced:
             text: str = _("Its balance was moved to a new wristband, which has its own access code.")
             if statement.balance_minor:

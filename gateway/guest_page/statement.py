@@ -36,6 +36,8 @@ class Statement:
     """The amount that an offline till moved here, although the office had paid it out for the previous wristband."""
     unconfirmed_minor: int = 0
     """Top-ups that the balance does not include, because only unproven records show them."""
+    held_back_minor: int = 0
+    """The part of the balance that waits for a decision about a previous wristband."""
 
     @property
     def may_be_owed(self) -> bool:
@@ -77,6 +79,7 @@ class GuestLedger(VenueLedger):
             bool(outgoing_reissues(account)),
             statement.movable_minor - statement.owed_minor,
             statement.unconfirmed_minor,
+            statement.held_back_minor,
         )
 
     def _is_blocked(self, wristband: bytes, account: WristbandAccount) -> bool:

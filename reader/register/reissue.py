@@ -29,6 +29,7 @@ from mesh.messages import Message, _, join, join_with_word, sentences, with_full
 from mesh.shell.devices.device import Device
 from mesh.shell.service.notice_text import author_name
 from mesh.views.missing_taps import wristband_source
+from mesh.views.night.liveness import bars_out_of_touch
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
@@ -51,6 +52,7 @@ LastPresented: TypeAlias = "Balance | Red | None"
 """The screen for the wristband that was last presented to this till."""
 
 
+_HELD_BACK: Final = _("{amount} is held back until a manager has checked the previous wristband")
 _NUMBER: Final = re.compile(r".{0,9}|[0-9a-f]{10,16}")
 
 
@@ -136,20 +138,30 @@ async def _reissue(
     device: Device, card: bytes, sighted: Sequence[bytes], *, is_dispute_recorded: bool = False
 ) -> NewOrder:
     statement, number = await _statement(device, card, sighted), wristband_number(card)
-    missing = _missing_text(device, statement)
-    if not statement.movable_minor:
-        reason = _why_nothing_moves(device.cards.account(card)).format(number=number)
+    missing, currency = _missing_text(device, statement), _currency(device)
+    held = _HELD_BACK.format(amount=currency.format(statement.held_back_minor)) if statement.held_back_minor else ""
+    if not (amount_minor := statement.movable_minor - statement.held_back_minor):
+        reason = held or _why_nothing_moves(device.cards.account(card)).format(number=number)
         outcome = _("The dispute was recorded") if is_dispute_recorded else _("Nothing was changed")
         raise CannotReissue(join(". ", (reason, missing, outcome)))
-    currency = _currency(device)
     sides = side_lines(device.cards, card, partial(author_name, device))
     reimbursed = reimbursement_text(device, card, currency)
     choice = "" if reimbursed else assistance.choice_text(number, sides, currency)
     source = _("Tap a NEW wristband to give it the balance of {number}").format(number=number)
-    note = with_full_stop(join(". ", (source, reimbursed, choice, missing)))
-    return NewOrder(
-        Operation.REISSUE, statement.movable_minor, await _record_to_consume(device, card, statement), note=note
-    )
+    note = with_full_stop(join(". ", (source, reimbursed, choice, missing, held)))
+    return NewOrder(Operation.REISSUE, amount_minor, await _record_to_consume(device, card, statement), note=note)
+
+
+def with_sync_warning(order: NewOrder, device: Device, now_s: float) -> NewOrder:
+    """Add a warning to a replacement's prompt if some bars' sales may not have arrived."""
+    if order.operation is not Operation.REISSUE or order.card:
+        return order
+    linked = {link.peer.serial for link in device.node.status(now_s).peers}
+    if not (bars := bars_out_of_touch(device.views, device.certificate.serial, device.surroundings.unix_ms(), linked)):
+        return order
+    names = bars[0].name if len(bars) == 1 else f"{bars[0].name} (+{len(bars) - 1})"
+    warning = _("No contact with {bars}: purchases there may be charged later.").format(bars=names)
+    return replace(order, note=sentences(order.note, warning))
 
 
 def _why_nothing_moves(account: WristbandAccount) -> Message:

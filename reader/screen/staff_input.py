@@ -27,7 +27,7 @@ from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.last_top_up import build_correction, ends_with_top_up
 from reader.register.own_sales import scan_own_entries
 from reader.register.quota import SalesQuota
-from reader.register.reissue import is_account_command, parse_account_command
+from reader.register.reissue import is_account_command, parse_account_command, with_sync_warning
 from reader.register.reply import RegisterReply
 from reader.register.revocation import REVOKED, starts_payment
 from reader.screen.command_parser import normalise_command, parse_command, parse_correction
@@ -163,6 +163,7 @@ class StaffInput:
                 self._require_tap(Operation.REISSUE)  # First, because parsing may record a reimbursement.
             signer = partial(self._register.cashiers.signer, screen)
             order = await parse_account_command(normalise_command(line), device, last, sighted, signer)
+            order = order and with_sync_warning(order, device, trio.current_time())
             currency, prices = self._lines.currency, device.views.catalogue
             minute = self._register.clock.pricing_minute()
             command = order or parse_command(line, currency, prices, minute, is_fiscal=self._is_fiscal)

@@ -22,6 +22,7 @@ from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vouchers import Redemption
 from mesh.views.wristbands.caps import TillTotals
+from mesh.views.wristbands.replacements import held_back_minor
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
@@ -125,6 +126,7 @@ class VenueViews:
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=partial(exact_balance, cards, record),
+            held_back_minor=partial(held_back_minor, cards, card),
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,

@@ -41,13 +41,20 @@ def amount_for(basket: Basket, presented: PresentedWristband, owed_minor: int | 
             text = _("Do not pay out. Send the guest to the office: this wristband's account is empty.")
             return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
         case Operation.PAYOUT:
-            return 0 if record is None else min(record.balance, owed_minor or record.balance)
+            return 0 if record is None else _payout(record.balance, owed_minor or record.balance, presented)
         case Operation.REISSUE if is_replaced_wristband(basket, presented.card):
             return _recheck_reissue(basket, presented)
         case Operation.REISSUE if record is not None and decode_record(basket.about).card == record.card:
             return _correction(basket, record.encode(), record.balance)
         case _:
             return basket.amount_minor
+
+
+def _payout(on_chip_minor: int, owed_minor: int, presented: PresentedWristband) -> int | TapRefusal:
+    if (free_minor := owed_minor - presented.settlement.held_back_minor()) > 0:
+        return min(on_chip_minor, free_minor)
+    text = _("Do not pay out. Send the guest to the office: this balance was already spent with a previous wristband.")
+    return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
 
 
 def is_replaced_wristband(basket: Basket, card: bytes) -> bool:

@@ -78,7 +78,7 @@ def show_case(visit: Visit) -> Page:
         source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
         document = show_document(source, visit.query.get("case", ""))
     return Page(
-        "case.html", cases=document["cases"], replacement=document["replacement"], rows=replacement_rows, **_WORDING
+        "case.html", cases=document["cases"], replacement=document.get("replacement"), rows=replacement_rows, **_WORDING
     )
 
 

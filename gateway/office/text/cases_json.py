@@ -52,9 +52,9 @@ def show_document(source: CaseSource, name: str) -> Fields:
         card = select_wristband(source, name)
     except NoSuchCase:
         card = match_cases(name, find_cases(source))[0].card  # Its error says where to look for cases.
-    cases, replacement = list(cases_of(source, card)), replacement_fields(source, card)
+    cases, replacement = find_cases(source, [card]), replacement_fields(source, card)
     named = match_cases(name, cases) if cases or replacement is None else []
-    return {**cases_document(source, named), "replacement": replacement}
+    return cases_document(source, named) | ({"replacement": replacement} if replacement else {})
 
 
 def history_document(source: CaseSource, card: bytes) -> Fields:

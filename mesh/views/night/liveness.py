@@ -183,6 +183,18 @@ class Liveness:
         return -GRACE_MS <= self._now_ms - time_ms <= _PAST_MS_MAX
 
 
+def bars_out_of_touch(
+    views: DeviceViews, observer: int, now_ms: int, linked: Collection[int]
+) -> list[DeviceCertificate]:
+    """Return the devices that may be selling without the observer hearing of it."""
+    closed = {reader.device.serial for reader in views.ends.ended(views.trust.counts)}
+    in_service = (one for one in views.devices.all() if not views.closes.is_retired(one.serial))
+    bars = views.open_bars.open_bars(in_service, {observer, *closed, *views.trust.revocations.serials()})
+    stamps = [(bar.device.serial, bar.heard_ms) for bar in bars if bar.heard_ms is not None]
+    liveness = Liveness(views, observer, now_ms, linked, stamps)
+    return [bar.device for bar in bars if not (linked and liveness.of(bar.device.serial).is_active)]
+
+
 def _newest_by_device(logs: Iterable[LogHeartbeats]) -> dict[int, LogHeartbeats]:
     """A genesis lists the device's earlier logs, so time decides only between clones or after the loss of a disk."""
     newest: dict[int, LogHeartbeats] = {}

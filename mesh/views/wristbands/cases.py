@@ -208,9 +208,9 @@ def branch_name(first_record: bytes) -> str:
     return first_record.hex()[:_BRANCH_NAME_DIGITS]
 
 
-def find_cases(source: CaseSource) -> list[DoubleSpendCase]:
-    """Return all cases: the open ones first, then the largest."""
-    cases = [case for card in source.disputed_wristbands() for case in cases_of(source, card)]
+def find_cases(source: CaseSource, cards: Sequence[bytes] = ()) -> list[DoubleSpendCase]:
+    """Return the cases of these wristbands, or of all: the open ones first, then the largest."""
+    cases = [case for card in cards or source.disputed_wristbands() for case in cases_of(source, card)]
     return sorted(cases, key=lambda case: (case.resolution is not None, -sum(case.risk), case.id))
 
 
