@@ -18,6 +18,8 @@ def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
     if account.shortfall_minor:
         shortfall = currency.format(account.shortfall_minor)
         lines.append(f"       This wristband shows {shortfall} too little: type 'correct' at a till to sync it.")
+    if account.deducted_minor:
+        lines.append(f"       {_deduction(account, currency)}")
     return "\n".join(lines)
 
 
@@ -26,10 +28,16 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     if not account.lines:
         return ""
     caption = _("Wristband {number}").format(number=wristband_number(card))
+    if account.deducted_minor:
+        return join(". ", (caption, _deduction(account, currency)))
     if not account.shortfall_minor:
         return caption
     shortfall = _("It shows {amount} too little: a till can sync the balance.")
     return join(". ", (caption, shortfall.format(amount=currency.format(account.shortfall_minor))))
+
+
+def _deduction(account: MiniStatement, currency: Currency) -> str:
+    return _("The organiser has deducted {amount}.").format(amount=currency.format(account.deducted_minor))
 
 
 def table(account: MiniStatement, currency: Currency) -> tuple[tuple[str, str, str, str], ...]:

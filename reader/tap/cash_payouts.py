@@ -20,11 +20,12 @@ from reader.wristbands.authorisation import PresentedWristband, check_wristband
 
 
 def owed_minor(basket: Basket, presented: PresentedWristband, context: TapContext) -> int | None:
-    """Return what a cash payout should pay, if this is one for a usable wristband whose account is known exactly."""
+    """Return what a cash payout should pay, if this is one for a usable wristband with an exact or adjusted account."""
     if basket.operation is not Operation.PAYOUT or basket.corrects is not None or context.terms is None:
         return None
-    is_usable = check_wristband(presented, context.terms, context.name_of) is None
-    return presented.settlement.exact_minor() if is_usable else None
+    if check_wristband(presented, context.terms, context.name_of) is not None:
+        return None
+    return presented.usable_minor if presented.settlement.deducted_minor else presented.settlement.exact_minor()
 
 
 def sync_before(payout: Basket, presented: PresentedWristband, account_minor: int | None) -> Basket | None:

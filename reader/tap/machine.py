@@ -342,7 +342,7 @@ def _decline(
     if basket.order is None or basket.order.required_method is not None:
         return replace(state, phase=idle_phase(state, context)), (*request_check, Show(red))
     if refusal.reason is DeclineReason.NOT_ENOUGH_BALANCE and isinstance(presented.view, ValidWristband):
-        red = replace(red, available_minor=presented.view.record.balance)
+        red = replace(red, available_minor=presented.usable_minor)
     return replace(state, phase=Idle(basket, context.now_us)), (*request_check, Show(red))
 
 
@@ -358,7 +358,8 @@ def _show_balance(state: TapState, read: WristbandRead, context: TapContext) -> 
         return state, (Show(_red(presented, None, refusal, context)),)
     if isinstance(presented.view, ValidWristband):
         record = presented.view.record
-        return state, (Show(events.Balance(presented.card, record.seq, record.balance, context.account_of(presented))),)
+        balance = events.Balance(presented.card, record.seq, presented.usable_minor, context.account_of(presented))
+        return state, (Show(balance),)
     return state, (Show(events.Balance(presented.card, 0, 0)),)
 
 

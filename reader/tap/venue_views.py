@@ -26,7 +26,7 @@ from mesh.views.wristbands.replacements import held_back_minor
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
-from reader.wristbands.account_usage import is_excess_suspect, unsettled_debits
+from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, unsettled_debits
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
@@ -127,6 +127,7 @@ class VenueViews:
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=partial(exact_balance, cards, record),
             held_back_minor=partial(held_back_minor, cards, card),
+            deducted_minor=deducted_minor(cards, record),
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,

@@ -13,7 +13,9 @@ from typing import Final, NamedTuple
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.views.wristbands.statement import direct_amounts
 from mesh.views.wristbands.view import WristbandsView
+from reader.wristbands.unlogged_records import exact_balance
 
 _DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})
 """A correction stands for the torn sales that it undoes, which have no entries."""
@@ -48,6 +50,19 @@ def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:
         earlier = cards.replaced_by_reissue(member) - seen
         seen |= earlier
         pending += earlier
+
+
+def deducted_minor(cards: WristbandsView, presented: WristbandRecord) -> int:
+    """Return the part of a record's balance that managers' adjustments have taken from its account.
+
+    While taps are missing, credits do not offset the debits, because a till may have written them to the chip.
+    """
+    account = cards.account(presented.card)
+    if not account.adjustments:
+        return 0
+    if (usable_minor := exact_balance(cards, presented)) is None:
+        usable_minor = presented.balance + sum(min(0, amount_minor) for amount_minor in direct_amounts(account))
+    return max(0, presented.balance - max(0, usable_minor))
 
 
 def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:

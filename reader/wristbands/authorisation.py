@@ -145,6 +145,11 @@ class PresentedWristband:
     chip_refusal: TapRefusal | None = None
     """The decline for a chip that must not be written, whatever its record says."""
 
+    @property
+    def usable_minor(self) -> int:
+        """The record's balance, less what a manager has debited."""
+        return self.view.record.balance - self.settlement.deducted_minor if isinstance(self.view, ValidWristband) else 0
+
 
 def authorise(
     tap: TapRequest,
@@ -161,7 +166,7 @@ def authorise(
             _("This bar is not ready yet. Nothing was charged."),
         )
     refusal = _check_role(tap, device) or check_wristband(presented, terms, name_of) or _check_tap_cap(tap, terms)
-    refusal = refusal or _check_payout_in_doubt(tap, presented)
+    refusal = refusal or _check_payout_in_doubt(tap, presented) or _check_deductions(tap, presented, terms)
     if refusal is not None:
         return refusal
     try:
@@ -319,6 +324,19 @@ def _check_payout_in_doubt(tap: TapRequest, presented: PresentedWristband) -> Ta
         return None
     text = _("Do not pay out. Send the guest to the office: this balance may have been paid to a bank account.")
     return TapRefusal(DeclineReason.PAID_OUT, text, _("Please ask at the office."))
+
+
+def _check_deductions(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
+    if (
+        tap.operation in CREDITS
+        or not presented.settlement.deducted_minor
+        or tap.amount_minor <= presented.usable_minor
+    ):
+        return None
+    text = _("Only {amount} is left: the organiser has adjusted this balance.").format(
+        amount=terms.currency.format(presented.usable_minor)
+    )
+    return TapRefusal(DeclineReason.NOT_ENOUGH_BALANCE, text, text)
 
 
 def _check_tap_cap(tap: TapRequest, terms: VenueTerms) -> TapRefusal | None:

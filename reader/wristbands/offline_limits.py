@@ -77,6 +77,8 @@ class SettlementStatus:
     """The `attempt` for a new request."""
     exact_minor: Callable[[], int | None] = field(default=lambda: None, compare=False, repr=False)
     """Looks up the account's balance for a payout; None if a write to the wristband is unexplained."""
+    deducted_minor: int = 0
+    """The part of the record's balance that a manager has debited, and that no tap may take."""
     held_back_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
     """Looks up what a payout must leave until a manager has decided about a previous wristband."""
     omits_sales: bool = False

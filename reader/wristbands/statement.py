@@ -11,17 +11,19 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.transaction import CORRECTED, CREDITS, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.decisions import is_decided, rejected_records
 from mesh.views.wristbands.reimbursements import SpendBranch, spend_branches
-from mesh.views.wristbands.statement import WitnessedRecord, account_statement, missing_writes
+from mesh.views.wristbands.statement import account_statement, direct_amounts, missing_writes
 from mesh.views.wristbands.top_up_voids import find_top_up_voids
 from mesh.views.wristbands.view import WristbandsView
+from mesh.views.wristbands.witnesses import WitnessedRecord
 from reader.card import InconsistentWristband, UnreadableWristband, ValidWristband
 from reader.orders.operations import OPERATIONS, TOP_UP_VOID, OperationInfo
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
+from reader.wristbands.unlogged_records import exact_balance
 
 LINES_SHOWN: Final = 5
 _CREDITING: Final = CREDITS | {CORRECTED}
@@ -61,6 +63,8 @@ class MiniStatement:
     """The wristband's current record, which a correction consumes."""
     withheld_minor: int = 0
     """The part of `account_minor` that the wristband shows to be spent, although no valid entry does."""
+    deducted_minor: int = 0
+    """The part of the wristband's balance that a manager has debited."""
 
     @property
     def movable_minor(self) -> int:
@@ -99,11 +103,12 @@ def mini_statement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),
         account_minor=account.balance_minor,
         sides=side_lines(wristbands, card, name_of),
-        shortfall_minor=_shortfall(view.record, wristbands, account)
-        if logged and isinstance(view, ValidWristband)
+        shortfall_minor=_shortfall(view.record, wristbands)
+        if (logged or account.adjustments) and isinstance(view, ValidWristband)
         else 0,
         signed_record=view.sealed if isinstance(view, ValidWristband) else b"",
         withheld_minor=_withheld(presented, wristbands, account),
+        deducted_minor=presented.settlement.deducted_minor,
     )
 
 
@@ -123,11 +128,13 @@ def records_on_chip(presented: PresentedWristband) -> list[WristbandRecord]:
 
 def _withheld(presented: PresentedWristband, wristbands: WristbandsView, account: WristbandAccount) -> int:
     """Estimate the amount from memory. The `reissue` command also reads the records in stored entries."""
-    witnesses = [WitnessedRecord(record.encode(), None) for record in records_on_chip(presented)]
-    statement = account_statement(wristbands, presented.card, witnesses)
-    movable = statement.movable_minor
-    if not account.conflicts and missing_writes(wristbands, presented.card):
-        movable = min(movable, decode_record(statement.newest).balance)
+    seen = [*(record.encode() for record in records_on_chip(presented)), *wristbands.seen_records(presented.card)]
+    statement = account_statement(wristbands, presented.card, [WitnessedRecord(record, None) for record in seen])
+    movable, adjusted = statement.movable_minor, {signed.body.subject for signed in account.adjustments}
+    if not account.conflicts and any(
+        tap.consumed not in adjusted for tap in missing_writes(wristbands, presented.card)
+    ):
+        movable = min(movable, max(0, decode_record(statement.newest).balance + sum(direct_amounts(account))))
     return max(0, account.balance_minor - movable)
 
 
@@ -167,15 +174,9 @@ def disputed_sides(wristbands: WristbandsView, card: bytes) -> list[SpendBranch]
     return sorted(sides, key=lambda side: arrival[next(tap for tap in side.taps if tap.is_posted)])
 
 
-def _shortfall(current: WristbandRecord, wristbands: WristbandsView, account: WristbandAccount) -> int:
-    """Return the shortfall only if every unlogged write was aborted. A till checks by whom before it corrects."""
-    written = {transaction.written for transaction in account.counted} | {BLANK}
-    read = {transaction.consumed for transaction in account.counted} | {
-        record_hash(current.encode())[:HASH_PREFIX_BYTES]
-    }
-    if not all(wristbands.given_up_by(record) for record in read - written):
-        return 0
-    return max(0, account.balance_minor - current.balance)
+def _shortfall(current: WristbandRecord, wristbands: WristbandsView) -> int:
+    """Return the shortfall only if every write is explained. A till checks who aborted one before it corrects."""
+    return max(0, (exact_balance(wristbands, current) or 0) - current.balance)
 
 
 REISSUE_REASONS: Final = frozenset(
