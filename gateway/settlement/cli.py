@@ -23,7 +23,8 @@ from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.reports.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
-from gateway.settlement.reports.summary import closing_summary, summary_fields, summary_lines
+from gateway.settlement.reports.summary import closing_summary, summary_fields
+from gateway.settlement.reports.summary_text import summary_lines
 from gateway.settlement.reports.takings_command import show_takings
 from gateway.settlement.storage.store import LedgerStore
 from mesh.commands.options import check_csv_outputs, decimal_comma_option

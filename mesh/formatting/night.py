@@ -114,7 +114,7 @@ def _night_money(report: NightReport, wording: Wording) -> dict[str, Iterable[st
     money, totals = report.money, report.totals
     top_ups = _amount_lines({"top-ups less payouts": money.top_ups_minor}, wording)
     unpaid = {"lost": totals.lost_minor, "in suspense": totals.suspense_minor, "at risk": totals.at_risk_minor}
-    event = {"owed to guests": money.on_wristbands_minor} | {key: minor for key, minor in unpaid.items() if minor}
+    event = {"owed to guests": report.owed_to_guests_minor} | {key: minor for key, minor in unpaid.items() if minor}
     return {
         f"Sales less refunds {title}": _summed_lines(_label_places(report.sales_places()), wording),
         f"Top-ups {title}": [*top_ups, *_unsettled_top_ups(report, wording)],

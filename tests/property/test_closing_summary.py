@@ -7,14 +7,19 @@ from decimal import Decimal
 import pytest
 
 from gateway.office.text.cases_json import history_document
+from gateway.settlement.accounting.takings import compute_takings, place_adjustments
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
-from gateway.settlement.reports.summary import closing_summary
+from gateway.settlement.reports.summary import closing_summary, replica_summary
 from gateway.settlement.reports.takings_report import wristband_rows
 from mesh.core.kinds import Kind
+from mesh.views.night.assemble import night_report
+from mesh.views.night.scope import WHOLE_EVENT
+from mesh.views.night.shifts import stored_shifts
+from mesh.views.night.wristbands import TapReader, examine_wristbands
 from tests.support.histories.adjustments import AdjustedHistory
-from tests.support.histories.clone_case import VENUE
+from tests.support.histories.clone_case import MANAGERS, VENUE, uploads
 from tests.support.histories.decisions import upload
 from tests.support.histories.payouts import PaidOutHistory
 from tests.support.night.logs import HeldLogs
@@ -89,3 +94,18 @@ def test_adjustments_are_posted_alike_in_any_order(new_ledger, seed):
     for loss in report["losses"]:
         listed[loss["account"]] += loss["amount_minor"]
     assert listed == Counter({name: audited.accounts[name] for name in ("loss", "suspense", "borne_by_venue")})
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(60), quick=1, in_ci=3))
+def test_the_ledger_and_a_replica_have_the_same_summary(sqlite_ledgers, seed):
+    with sqlite_ledgers.new(VENUE.root) as ledger:
+        ledger.accept(uploads(AdjustedHistory(seed).logs))
+        expected, holdings = closing_summary(ledger), ledger.reports.holdings()
+        holdings.certificate, views = MANAGERS[0].certificate, holdings.views
+        holdings.fold_all()
+        takings = compute_takings(stored_shifts(holdings, WHOLE_EVENT))
+        takings.add_adjustments(place_adjustments((one.body for one in views.cards.adjustments()), views), None)
+        report, wristbands = night_report(holdings, 0), examine_wristbands(holdings, TapReader(holdings))
+        summary = replica_summary(holdings, ledger.document(), report, wristbands, takings)
+    assert summary == replace(expected, owed_wristbands=0, paid_before_reissue_minor=0)
+    assert (expected.difference_minor, expected.owed_to_guests_minor) == (0, report.owed_to_guests_minor)

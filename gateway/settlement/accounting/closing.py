@@ -10,15 +10,14 @@ from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.results import PostedLoss, PostedReimbursement, ReusedVoucher, VoucherSale
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.entry import decode_entry
-from mesh.core.kinds import SELLING, Kind, Lane, Operation, Role
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.tap_body import decode_taps
 from mesh.entries.tap_validation import validate_taps
 from mesh.views.register.voucher_number import group_digits
 from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
-from mesh.views.sales.journal import CASH_IN_OPERATIONS
 from mesh.views.wristbands.account import index_by_record_read, walk_branch
 from mesh.views.wristbands.caps import CapViolation, TillTotalsView
-from mesh.views.wristbands.losses import LossReason, explain_losses
+from mesh.views.wristbands.losses import LossReason, explain_losses, untrusted_top_ups_minor
 
 
 def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
@@ -59,9 +58,7 @@ def sum_untrusted_top_ups(rows: LedgerRows, accounts: WristbandAccounts, logs: L
     for wristband in rows.prefetch_taps(set(rows.irregular_cards())):
         transactions, postings = accounts.history(wristband)
         in_suspense = (tx for tx in transactions if (tx.entry_id, Account.SUSPENSE) in postings.lines)
-        untrusted = (tx for tx in in_suspense if logs.contexts[tx.log].is_revoked)
-        operations = {*CASH_IN_OPERATIONS, Operation.PAYOUT}
-        total_minor += max(0, sum(tx.delta_minor for tx in untrusted if tx.operation in operations))
+        total_minor += untrusted_top_ups_minor(postings.account, in_suspense, lambda log: logs.contexts[log].is_revoked)
     return total_minor
 
 

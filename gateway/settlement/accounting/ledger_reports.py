@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from gateway.settlement.accounting import closing, results
@@ -15,7 +16,7 @@ from gateway.settlement.accounting.holdings import LedgerHoldings
 from gateway.settlement.accounting.ingest import LedgerIngest
 from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT, Account
 from gateway.settlement.accounting.logs import LedgerLogs
-from gateway.settlement.accounting.missing_taps import find_missing_taps
+from gateway.settlement.accounting.missing_taps import find_missing_taps, gap_candidates
 from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.posted_amounts import WristbandHistory
 from gateway.settlement.accounting.rebuild import has_current_stock
@@ -33,6 +34,7 @@ from mesh.entries.transaction import Transaction
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
+from mesh.views.night.missing_money import sum_missing_sales
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.night.shifts import RegisterShift
@@ -306,4 +308,13 @@ class LedgerReports:
 
     def missing_taps(self) -> list[results.MissingTaps]:
         """Infer the taps whose entries have not arrived from the gaps of all wristbands."""
-        return find_missing_taps(self._rows, self.cases(), self._ingest.sightings.cards())
+        cases, wristbands = self.cases(), gap_candidates(self._rows, self._ingest.sightings.cards())
+        return find_missing_taps(self._rows.prefetch_taps(wristbands), partial(cases.wristband_source, cases.authors()))
+
+    def missing_sales(self) -> int:
+        """Return the sales that only wristbands show, which the night report does not count as owed to guests."""
+        if not (wristbands := gap_candidates(self._rows, self._ingest.sightings.cards())):
+            return 0
+        holdings = self.holdings()
+        holdings.fold_closes()
+        return sum_missing_sales(holdings.views, self.cases().wristband_source(), self._rows.prefetch_taps(wristbands))

@@ -94,7 +94,7 @@ def missing_tap_lines(missing: Sequence[MissingTaps], money: MoneyFormat) -> Ite
     ]
     if rows:
         yield from format_amounts("Last tapped at", rows, money, optional=[unknown], counts=["Taps", unknown])
-        yield "Note: Wristbands show these taps, but the ledger has not received them. They are not in the totals."
+        yield "Note: Wristbands show these taps, but the ledger has not received them. They are not posted."
 
 
 def voucher_lines(vouchers: Iterable[ReusedVoucher], money: MoneyFormat) -> Iterator[str]:

@@ -37,14 +37,16 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
     overview, config, takings = ledger.reports.overview(), ledger.document(), ledger.reports.takings()
     totals, conflicts = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX)
     reimbursements = ledger.reports.borne_by_venue(LISTED_MAX)
+    risk, credited_minor = total_risk(ledger, totals, conflicts), ledger.reports.credited_top_ups()
+    owed_minor = max(0, -totals.accounts[Account.CARD_LIABILITY] - ledger.reports.missing_sales())
     money: MoneyFormat = str if config is None else partial(format_plain_amount, currency=config.currency)
     with_code: MoneyFormat = str if config is None else config.currency.format
     return join_sections(
         [] if ledger.is_up_to_date else [f"Note: {REBUILD_NEEDED}. These figures are from the earlier version."],
         _title_lines(config, totals),
-        format_section("Summary", _summary_lines(totals, takings, total_risk(ledger, totals, conflicts), with_code)),
+        format_section("Summary", _summary_lines(owed_minor, takings, risk, with_code)),
         format_section("Warnings", incidents.warning_lines(ledger, overview, config, reimbursements)),
-        format_section("Wristband money", _reconciliation_lines(totals, ledger.reports.credited_top_ups(), money)),
+        format_section("Wristband money", _reconciliation_lines(totals, credited_minor, owed_minor, money)),
         format_section("Owed to each bar", _owed_lines(takings, money)),
         deposit_lines(takings, money),
         drawer_lines(takings, money),
@@ -71,9 +73,9 @@ def _title_lines(config: VenueConfig | None, totals: LedgerTotals) -> Iterator[s
     yield f"Wristbands: {totals.cards:,}. Taps: {totals.taps:,}."
 
 
-def _summary_lines(totals: LedgerTotals, takings: TakingsReport, risk: Risk, money: MoneyFormat) -> list[str]:
+def _summary_lines(owed_minor: int, takings: TakingsReport, risk: Risk, money: MoneyFormat) -> list[str]:
     amounts = {
-        "Owed to guests": -totals.accounts[Account.CARD_LIABILITY],
+        "Owed to guests": owed_minor,
         "Owed to bars": takings.total().owed_minor,
         "Lost, including reimbursements": risk.lost_minor,
         "At risk in open cases": risk.at_risk_minor,
@@ -81,17 +83,21 @@ def _summary_lines(totals: LedgerTotals, takings: TakingsReport, risk: Risk, mon
     return format_table(((label, money(amount_minor)) for label, amount_minor in amounts.items()), "<>")
 
 
-def _reconciliation_lines(totals: LedgerTotals, credited_minor: int, money: MoneyFormat) -> Iterator[str]:
+def _reconciliation_lines(
+    totals: LedgerTotals, credited_minor: int, owed_minor: int, money: MoneyFormat
+) -> Iterator[str]:
     """Yield the accounts as a calculation that leads from the top-ups to the amount owed to guests."""
     accounts = totals.accounts
     additions = {
-        "+ Top-ups credited by a manager": credited_minor,
+        "+ Top-ups credited by a manager": max(0, credited_minor),
+        "- Top-ups rejected by a manager": max(0, -credited_minor),
         "+ Reimbursed by the venue": accounts[Account.BORNE_BY_VENUE] - credited_minor,
         "+ Spent beyond the balance (lost)": accounts[Account.LOSS],
         "+ In suspense": accounts[Account.SUSPENSE],
         "+ Unmatched transfers to replacement wristbands": accounts[Account.MOVED],
     }
     payouts = {
+        "- Sales not synced": -accounts[Account.CARD_LIABILITY] - owed_minor,
         "- Bank payouts": -accounts[Account.BANK_PAYOUTS],
         "- Donations": -accounts[Account.DONATIONS],
         "- Paid by hand": -accounts[Account.PAID_BY_HAND],
@@ -103,7 +109,7 @@ def _reconciliation_lines(totals: LedgerTotals, credited_minor: int, money: Mone
         **{label: amount_minor for label, amount_minor in additions.items() if amount_minor},
         "- Wristband sales less refunds": -accounts[Account.VENUE_SALES],
         **{label: amount_minor for label, amount_minor in payouts.items() if amount_minor},
-        "= Owed to guests": -accounts[Account.CARD_LIABILITY],
+        "= Owed to guests": owed_minor,
     }
     yield from format_table(((label, money(amount_minor)) for label, amount_minor in amounts.items()), "<>")
     yield "The ledger balances." if totals.balanced else "THE LEDGER DOES NOT BALANCE: run 'tapmesh settlement verify'."

@@ -3,26 +3,31 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
-from functools import partial
+from typing import Any
 
 from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.missing_taps import find_missing_taps
+from gateway.settlement.accounting.results import MissingTaps
+from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.advice import REBUILD_NEEDED
-from gateway.settlement.reports.amount_table import MoneyFormat
 from gateway.settlement.reports.report import total_risk
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
-from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.night.provisional import Finality
-from mesh.views.register.sales import format_plain_amount
+from mesh.views.config.document import VenueConfig
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.provisional import Finality, find_finality
+from mesh.views.night.report import NightReport
+from mesh.views.night.wristbands import TapReader, WristbandFindings
 from mesh.views.sales.takings import sum_takings
-from mesh.views.wristbands.payouts import PayoutState
+from mesh.views.wristbands.losses import LossAccount
+from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClosingSummary:
     """The wristband money of the whole event. Sales paid in cash, by card or by voucher are not part of it."""
 
@@ -30,8 +35,10 @@ class ClosingSummary:
     currency: Currency
     cash_top_ups_minor: int
     card_top_ups_minor: int
+    adjusted_top_ups_minor: int
+    """The top-ups of managers' adjustments, which state no payment method."""
     credited_top_ups_minor: int
-    """The managers' credits for top-ups whose entries are lost or untrusted."""
+    """The managers' credits for top-ups whose entries are lost or untrusted, less the top-ups that they rejected."""
     untrusted_top_ups_minor: int
     """The part of the cash and card top-ups that follows a revoked till's cutoff. It was invented, or is credited."""
     sold_minor: int
@@ -40,13 +47,18 @@ class ClosingSummary:
     bank_payouts_minor: int
     """Pending and released transfers."""
     donated_minor: int
+    paid_by_hand_minor: int
+    expired_minor: int
+    trader_corrections_minor: int
     owed_minor: int
-    """The sum of the positive balances."""
+    """The sum of the positive posted balances."""
+    missing_sales_minor: int
+    """The part of that which wristbands show to be spent."""
     lost_minor: int
-    """The part of the five amounts above that no guest paid in: reimbursements and overdrafts."""
+    """The part of the sales, payouts and balances that no guest paid in: reimbursements and overdrafts."""
     suspense_minor: int
     """Likewise, the part that cannot be attributed to a guest yet, including unmatched reissues."""
-    owed_wristbands: int
+    owed_wristbands: int = 0
     at_risk_minor: int
     pending_minor: int
     """The transfers and donations above that are signed, but not released yet."""
@@ -54,22 +66,29 @@ class ClosingSummary:
     """Returned transfers. They are owed again, or were paid again."""
     in_doubt_minor: int
     """Untrusted payouts, which a bank may have made. They count as owed."""
-    paid_before_reissue_minor: int
+    paid_before_reissue_minor: int = 0
     """Paid out, and also moved to a replacement that has not spent it. It counts as both owed and lost."""
     unsynced_debits_minor: int
     unsynced_credits_minor: int
-    """Both are lower bounds for the taps that wristbands show and the ledger lacks. They are in no other amount."""
+    """Both are lower bounds for the taps that wristbands show and the ledger lacks."""
+    has_unattributed: bool
+    """True if taps are missing or in suspense, even if their amounts are unknown or cancel out."""
     finality: Finality
 
     @property
+    def owed_to_guests_minor(self) -> int:
+        return self.owed_minor - self.missing_sales_minor
+
+    @property
     def paid_in_minor(self) -> int:
-        recorded_minor = self.cash_top_ups_minor + self.card_top_ups_minor
+        recorded_minor = self.cash_top_ups_minor + self.card_top_ups_minor + self.adjusted_top_ups_minor
         return recorded_minor - self.untrusted_top_ups_minor + self.credited_top_ups_minor
 
     @property
     def accounted_minor(self) -> int:
-        paid_out_minor = self.cash_payouts_minor + self.bank_payouts_minor + self.donated_minor
-        return self.sold_minor + paid_out_minor + self.owed_minor - self.lost_minor - self.suspense_minor
+        paid_out_minor = self.cash_payouts_minor + self.bank_payouts_minor + self.paid_by_hand_minor
+        earned_minor = self.sold_minor + self.trader_corrections_minor + self.donated_minor + self.expired_minor
+        return earned_minor + paid_out_minor + self.owed_minor - self.lost_minor - self.suspense_minor
 
     @property
     def difference_minor(self) -> int:
@@ -87,38 +106,89 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         raise LocalError("the currency is unknown because no venue configuration has arrived: connect a gateway")
     if not ledger.is_up_to_date:
         raise LocalError(f"the summary is not available: {REBUILD_NEEDED}")
-    totals, takings = ledger.totals(scan=False), sum_takings(ledger.reports.takings().hours.values())
-    risk, accounts = total_risk(ledger, totals, ledger.reports.conflicts(ENTRY_SEQ_MAX)), totals.accounts
-    all_balances = ledger.reports.wristband_balances()
+    totals, reports = ledger.totals(scan=False), ledger.reports
+    risk, accounts = total_risk(ledger, totals, reports.conflicts(ENTRY_SEQ_MAX)), totals.accounts
+    all_balances, untrusted_minor = reports.wristband_balances(), reports.untrusted_top_ups()
     balances = [balance for balance in all_balances.values() if balance > 0]
-    untrusted_minor, missing = ledger.reports.untrusted_top_ups(), ledger.reports.missing_taps()
-    by_state = Counter[PayoutState]()
-    for payout in ledger.payouts.all():
-        by_state[payout.state] += payout.body.amount_minor
+    in_suspense = [loss.amount_minor for loss in reports.losses() if loss.account is LossAccount.SUSPENSE]
     return ClosingSummary(
-        config.name,
-        config.currency,
-        cash_top_ups_minor=takings.topped_up_minor - takings.card_top_ups_minor,
-        card_top_ups_minor=takings.card_top_ups_minor,
-        credited_top_ups_minor=ledger.reports.credited_top_ups(),
+        **_common_fields(config, reports.takings(), ledger.payouts.all()),
+        **_unattributed_fields(reports.missing_taps(), [*in_suspense, accounts[Account.MOVED], untrusted_minor]),
+        credited_top_ups_minor=reports.credited_top_ups(),
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=-accounts[Account.VENUE_SALES],
-        cash_payouts_minor=takings.paid_out_minor,
         bank_payouts_minor=-accounts[Account.BANK_PAYOUTS],
         donated_minor=-accounts[Account.DONATIONS],
+        paid_by_hand_minor=-accounts[Account.PAID_BY_HAND],
+        expired_minor=-accounts[Account.EXPIRED],
+        trader_corrections_minor=-accounts[Account.TRADER_CORRECTIONS],
         owed_minor=sum(balances),
+        missing_sales_minor=min(reports.missing_sales(), sum(balances)),
         lost_minor=risk.lost_minor,
         suspense_minor=accounts[Account.SUSPENSE] + accounts[Account.MOVED] + untrusted_minor,
         owed_wristbands=len(balances),
         at_risk_minor=risk.at_risk_minor,
-        pending_minor=by_state[PayoutState.PENDING],
-        returned_minor=by_state[PayoutState.RETURNED],
-        in_doubt_minor=by_state[PayoutState.IN_DOUBT],
         paid_before_reissue_minor=_paid_before_reissue(ledger, all_balances),
-        unsynced_debits_minor=sum(one.spent_minor for one in missing),
-        unsynced_credits_minor=sum(one.put_on_minor for one in missing),
-        finality=ledger.reports.finality(),
+        finality=reports.finality(),
     )
+
+
+def replica_summary(
+    holdings: Holdings, config: VenueConfig, report: NightReport, wristbands: WristbandFindings, takings: TakingsReport
+) -> ClosingSummary:
+    """Derive the summary from a device's reports of the whole event.
+
+    `owed_wristbands` and `paid_before_reissue_minor` are left at zero, because they need every account.
+    """
+    totals, taken, untrusted_minor = report.totals, takings.total(), wristbands.untrusted_top_ups_minor
+    source, missing_sales_minor = TapReader(holdings).source, wristbands.balance_minor - report.owed_to_guests_minor
+    missing = find_missing_taps({*wristbands.with_gaps, *wristbands.replaced}, lambda: source)
+    in_suspense = [loss.amount_minor for _, loss, _ in wristbands.losses if loss.account is LossAccount.SUSPENSE]
+    return ClosingSummary(
+        **_common_fields(config, takings, holdings.views.cards.payouts.all()),
+        **_unattributed_fields(missing, [*in_suspense, untrusted_minor, missing_sales_minor]),
+        credited_top_ups_minor=totals.credited_top_ups_minor,
+        untrusted_top_ups_minor=untrusted_minor,
+        sold_minor=taken.sold_minor - taken.refunded_minor,
+        bank_payouts_minor=totals.bank_payouts_minor,
+        donated_minor=totals.donations_minor,
+        paid_by_hand_minor=report.adjusted.paid_by_hand_minor,
+        expired_minor=report.adjusted.expired_minor,
+        trader_corrections_minor=report.adjusted.traders_minor,
+        owed_minor=wristbands.balance_minor,
+        missing_sales_minor=missing_sales_minor,
+        lost_minor=totals.lost_minor,
+        suspense_minor=totals.suspense_minor + untrusted_minor,
+        at_risk_minor=totals.at_risk_minor,
+        finality=find_finality(holdings),
+    )
+
+
+def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterable[SignedPayout]) -> dict[str, Any]:
+    total, adjusted_minor = takings.total(), sum_takings(takings.adjusted.values()).topped_up_minor
+    by_state = Counter[PayoutState]()
+    for payout in payouts:
+        by_state[payout.state] += payout.body.amount_minor
+    return {
+        "venue": config.name,
+        "currency": config.currency,
+        "cash_top_ups_minor": total.topped_up_minor - total.card_top_ups_minor - adjusted_minor,
+        "card_top_ups_minor": total.card_top_ups_minor,
+        "adjusted_top_ups_minor": adjusted_minor,
+        "cash_payouts_minor": total.paid_out_minor,
+        "pending_minor": by_state[PayoutState.PENDING],
+        "returned_minor": by_state[PayoutState.RETURNED],
+        "in_doubt_minor": by_state[PayoutState.IN_DOUBT],
+    }
+
+
+def _unattributed_fields(missing: Sequence[MissingTaps], other_amounts: Iterable[int]) -> dict[str, Any]:
+    is_missing = any(one.spent_minor or one.put_on_minor or one.unclear for one in missing)
+    return {
+        "unsynced_debits_minor": sum(one.spent_minor for one in missing),
+        "unsynced_credits_minor": sum(one.put_on_minor for one in missing),
+        "has_unattributed": is_missing or any(other_amounts),
+    }
 
 
 def _paid_before_reissue(ledger: VenueLedger, balances: Mapping[bytes, int]) -> int:
@@ -137,69 +207,9 @@ def summary_fields(summary: ClosingSummary) -> dict[str, object]:
         "exponent": summary.currency.exponent,
         "paid_in_minor": summary.paid_in_minor,
         **amounts,
+        "owed_to_guests_minor": summary.owed_to_guests_minor,
+        "has_unattributed": summary.has_unattributed,
         "owed_wristbands": summary.owed_wristbands,
         "difference_minor": summary.difference_minor,
         **summary.finality.fields(),
     }
-
-
-def summary_lines(summary: ClosingSummary) -> Iterator[str]:
-    money = partial(format_plain_amount, currency=summary.currency)
-    paid_in = {
-        "  Top-ups in cash": summary.cash_top_ups_minor,
-        "+ Top-ups by card": summary.card_top_ups_minor,
-        **_unless_zero({"- Top-ups after a revoked till's cutoff": summary.untrusted_top_ups_minor}),
-        **_unless_zero({"+ Top-ups credited by a manager": summary.credited_top_ups_minor}),
-        "= Paid in": summary.paid_in_minor,
-    }
-    uses = {
-        "  Wristband sales less refunds": summary.sold_minor,
-        "+ Paid out in cash": summary.cash_payouts_minor,
-        "+ Paid out by bank transfer": summary.bank_payouts_minor,
-        "+ Donated": summary.donated_minor,
-        "+ Owed to guests": summary.owed_minor,
-        "- Lost, including reimbursements": summary.lost_minor,
-        **_unless_zero({f"{'-' if summary.suspense_minor > 0 else '+'} In suspense": abs(summary.suspense_minor)}),
-        "= Accounted for": summary.accounted_minor,
-    }
-    table = _amount_table(paid_in | uses, money)
-    return join_sections(
-        [f"Closing summary for {summary.venue}, whole event, amounts in {summary.currency.code}"],
-        format_section("Paid in by guests", table[: len(paid_in)]),
-        format_section("Where it went", [*table[len(paid_in) :], _verdict(summary)]),
-        format_section("For information", _information_lines(summary, money)),
-        summary.finality.lines(),
-    )
-
-
-def _verdict(summary: ClosingSummary) -> str:
-    if summary.difference_minor:
-        difference = summary.currency.format(abs(summary.difference_minor))
-        return f"THE TOTALS DIFFER BY {difference}: run 'tapmesh settlement verify'."
-    return "The totals agree."
-
-
-def _information_lines(summary: ClosingSummary, money: MoneyFormat) -> Iterator[str]:
-    amounts = {
-        "Payouts signed, but not yet exported": summary.pending_minor,
-        "Transfers returned by the bank": summary.returned_minor,
-        "Payouts in doubt, counted as owed": summary.in_doubt_minor,
-        "Reissued after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
-        "At risk in open cases": summary.at_risk_minor,
-        "Debits not synced, still counted as owed": summary.unsynced_debits_minor,
-        "Credits not synced, not counted as owed": summary.unsynced_credits_minor,
-    }
-    rows = [(label, money(amount_minor)) for label, amount_minor in _unless_zero(amounts).items()]
-    yield from format_table([("Wristbands with a balance", f"{summary.owed_wristbands:,}"), *rows], "<>")
-    if summary.lost_minor:
-        yield "Note: Losses are subtracted because the venue, not a guest, paid for that part of the amounts above."
-    if summary.suspense_minor:
-        yield "Note: Money in suspense cannot be attributed to a guest. 'tapmesh settlement show' lists it."
-
-
-def _amount_table(amounts: Mapping[str, int], money: MoneyFormat) -> list[str]:
-    return format_table(((label, money(amount_minor)) for label, amount_minor in amounts.items()), "<>")
-
-
-def _unless_zero(amounts: Mapping[str, int]) -> dict[str, int]:
-    return {label: amount_minor for label, amount_minor in amounts.items() if amount_minor}

@@ -11,9 +11,10 @@ so it is reported apart from these, and holds no night open.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from mesh.core.kinds import Role
 from mesh.entries.end import UnfinishedTap
 from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.views.device_views import DeviceViews
@@ -22,7 +23,7 @@ from mesh.views.night.registers import MoneyLog
 from mesh.views.night.scope import NightIndex
 from mesh.views.night.wristbands import TapReader
 from mesh.views.wristbands.gap_search import HistoryGap, find_gaps
-from mesh.views.wristbands.witnesses import WitnessedRecord, WriterProof
+from mesh.views.wristbands.witnesses import WitnessedRecord, WristbandSource, WriterProof
 
 
 @dataclass(slots=True)
@@ -68,22 +69,33 @@ def find_missing_on_wristbands(
 ) -> defaultdict[int | None, MissingMoney]:
     """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
-    unfinished = _unfinished_amounts(holdings.views)
-    for card in sorted(cards)[: holdings.views.closes.gaps_max]:
-        for gap in filter(_lacks_entries, find_gaps(reader.source.cards, card, _proven_records(reader, card))):
-            serial, (is_single, debits_minor, credits_minor) = gap.witness.writers[0].serial, _amounts(gap)
-            found = missing[serial]
-            if is_single and (serial, card, debits_minor + credits_minor) in unfinished:  # It has no entry.
-                continue
-            if (tap := gap.witness.tap) is not None:
-                found.witnesses.append((reader.log_ids[tap.log], tap.seq))
-            if is_single:
-                found.debits_minor += debits_minor
-                found.credits_minor += credits_minor
-            else:
-                found.shared_debits_minor += debits_minor
-                found.shared_credits_minor += credits_minor
+    for gap in _proven_gaps(holdings.views, reader.source, sorted(cards)):
+        found, (is_single, debits_minor, credits_minor) = missing[gap.witness.writers[0].serial], _amounts(gap)
+        if (tap := gap.witness.tap) is not None:
+            found.witnesses.append((reader.log_ids[tap.log], tap.seq))
+        if is_single:
+            found.debits_minor += debits_minor
+            found.credits_minor += credits_minor
+        else:
+            found.shared_debits_minor += debits_minor
+            found.shared_credits_minor += credits_minor
     return missing
+
+
+def sum_missing_sales(views: DeviceViews, source: WristbandSource, cards: Iterable[bytes]) -> int:
+    """Return the night report's missing sales at the ledger. `views` needs no money entries."""
+    gaps = _proven_gaps(views, source, cards)
+    return sum(_amounts(gap)[1] for gap in gaps if Role.READER in gap.witness.writers[0].roles)
+
+
+def _proven_gaps(views: DeviceViews, source: WristbandSource, cards: Iterable[bytes]) -> Iterator[HistoryGap]:
+    """Yield the gaps with a known writer, except for unfinished taps, which have no entry."""
+    unfinished = _unfinished_amounts(views)
+    for card in cards:
+        for gap in filter(_lacks_entries, find_gaps(source.cards, card, _proven_records(source, card))):
+            is_single, debits_minor, credits_minor = _amounts(gap)
+            if not is_single or (gap.witness.writers[0].serial, card, debits_minor + credits_minor) not in unfinished:
+                yield gap
 
 
 def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: list[bytes]) -> Counter[int]:
@@ -138,9 +150,9 @@ def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:
     )
 
 
-def _proven_records(reader: TapReader, card: bytes) -> list[WitnessedRecord]:
+def _proven_records(source: WristbandSource, card: bytes) -> list[WitnessedRecord]:
     """Return the records with a known writer. A small chip has no signature, so its reader has to be believed."""
-    return [one for one in reader.source.witnesses(card) if one.proof >= WriterProof.MAC and len(one.writers) == 1]
+    return [one for one in source.witnesses(card) if one.proof >= WriterProof.MAC and len(one.writers) == 1]
 
 
 def _lacks_entries(gap: HistoryGap) -> bool:

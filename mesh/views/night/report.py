@@ -355,6 +355,10 @@ class NightReport:
     """Every night of the event, whatever the scope."""
     adjusted: AdjustedTotals = AdjustedTotals()
 
+    @property
+    def owed_to_guests_minor(self) -> int:
+        return max(0, self.money.on_wristbands_minor - self.totals.missing_sales_minor)
+
     def sales_places(self) -> dict[str, int]:
         """Return the sales less refunds, by how far their entries have come."""
         money = self.money
@@ -372,7 +376,6 @@ class NightReport:
 
     def money_places(self) -> dict[str, int]:
         """Return where the money is, with each amount in one place. For the event, `money_sources` has the same sum."""
-        on_wristbands_minor = max(0, self.money.on_wristbands_minor - self.totals.missing_sales_minor)
         payouts = {
             "bank payouts": self.totals.bank_payouts_minor,
             "donations": self.totals.donations_minor,
@@ -381,7 +384,7 @@ class NightReport:
             "corrections for traders": self.adjusted.traders_minor,
         }
         paid_out = {place: amount_minor for place, amount_minor in payouts.items() if amount_minor}
-        return {"on wristbands": on_wristbands_minor, **self.sales_places(), **paid_out}
+        return {"on wristbands": self.owed_to_guests_minor, **self.sales_places(), **paid_out}
 
     def money_sources(self) -> dict[str, int]:
         """Return who paid for the balances and sales. The venue pays for what is lost or in suspense."""

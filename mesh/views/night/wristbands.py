@@ -14,7 +14,7 @@ from mesh.entries.tap_body import TapBody, decode_tap
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.errors import StorageError
 from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.losses import WristbandLoss, explain_losses, suspense_transactions
+from mesh.views.wristbands.losses import WristbandLoss, explain_losses, suspense_transactions, untrusted_top_ups_minor
 from mesh.views.wristbands.missing_writes import has_gaps, record_consumed, unexplained_reads
 from mesh.views.wristbands.overview import scan_wristbands
 from mesh.views.wristbands.witnesses import WristbandSource
@@ -34,6 +34,7 @@ class WristbandFindings:
     """The wristbands from which a tap or a till read a record that no stored tap wrote."""
     bank_payouts_minor: int
     donations_minor: int
+    untrusted_top_ups_minor: int = 0
     replaced: list[bytes] = field(default_factory=list)
     """The wristbands whose balance was moved to another one."""
     losses: list[AttributedLoss] = field(default_factory=list)
@@ -79,6 +80,7 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
         transactions = (*account.counted, *account.uncounted)
         in_suspense = suspense_transactions(account, set(filter(views.cards.is_aborted, account.uncounted)))
         findings.balance_minor += max(0, account.balance_minor)
+        findings.untrusted_top_ups_minor += untrusted_top_ups_minor(account, in_suspense, reader.is_revoked)
         for txn in set(account.uncounted).difference(in_suspense):
             if txn.operation != MOVED_AWAY:
                 findings.unposted[log_ids[txn.log]][txn.entry_id] = txn.seq

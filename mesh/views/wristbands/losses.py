@@ -79,7 +79,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
 }
 TOP_UP_REASONS: Final = frozenset({LossReason.MISSING_TOP_UP, LossReason.REJECTED_TOP_UP})
 """These correct the amount that guests paid in, and are therefore no part of the amount lost."""
-TILL_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP, Operation.PAYOUT})
+_TILL_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP, Operation.PAYOUT})
 _ADJUSTMENT_REASONS: Final = {
     Reason.MISSING_TAPS: LossReason.WRITTEN_OFF_GAP,
     Reason.CORRECTION: LossReason.CORRECTION,
@@ -123,6 +123,15 @@ def settled_taps(adjustment: ManagerAdjustment, in_suspense: Iterable[Transactio
     ]
 
 
+def untrusted_top_ups_minor(
+    account: WristbandAccount, in_suspense: Iterable[Transaction], is_revoked: Callable[[int], bool]
+) -> int:
+    """Return the unsettled top-ups after revoked tills' cutoffs, less the voids and payouts after them."""
+    settled = settled_records(account)
+    untrusted = (txn for txn in in_suspense if is_revoked(txn.log) and txn.written not in settled)
+    return max(0, sum(txn.delta_minor for txn in untrusted if txn.operation in _TILL_OPERATIONS))
+
+
 def explain_losses(
     account: WristbandAccount,
     in_suspense: Collection[Transaction],
@@ -164,7 +173,7 @@ def _adjustment_losses(account: WristbandAccount, in_suspense: Collection[Transa
         if taps := settled_taps(body, in_suspense):
             cost_minor = body.wristband_minor - sum(txn.delta_minor for txn in taps)
             written_off_minor += cost_minor
-            at_tills_minor += cost_minor if taps[0].operation in TILL_OPERATIONS else 0
+            at_tills_minor += cost_minor if taps[0].operation in _TILL_OPERATIONS else 0
             logs.update(txn.log for txn in taps if cost_minor)
         elif body.reason in _ADJUSTMENT_REASONS:
             yield WristbandLoss(borne, _ADJUSTMENT_REASONS[body.reason], body.venue_cost_minor, (log,))

@@ -11,13 +11,16 @@ from gateway.office import sales_reader
 from gateway.office.charts import chart_by_hour
 from gateway.office.pages import payouts
 from mesh.core.kinds import Kind
+from mesh.entries.manager_adjustment import Reason
 from mesh.entries.till import TillAction, TillBody
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.shell.service.night_archive import ARCHIVED_FILE
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter
 from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
+from tests.support.histories.adjustments import adjust
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
@@ -74,6 +77,21 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
         assert "<b>Bar" not in page.html and "Provisional" in page.text
         assert b"'=<b>" in browser.get("/sales/csv").body
         assert "has not begun" in browser.get("/sales?night=9").text
+
+
+def test_every_page_has_the_same_amount_owed_while_a_sale_is_missing(event):
+    a, b, _ = event.bars
+    event.guest.sell(LogWriter(a.log.device, number=99), 2200)
+    b.order(event.guest, FRIES)
+    adjust(event.office, Reason.CORRECTION, card=event.guest.card, wristband_minor=-100, sales_minor=100)
+    with office_of(event) as browser:
+        closing, summary = browser.get("/closing"), browser.get("/summary")
+        assert "/summary" in closing.links and "(on wristbands) 155.30" in closing.text
+        assert "Owed to guests EUR 155.30" in browser.get("/payouts").text
+        assert "Owed to guests 155.30" in summary.text and "Accounted for 200.00" in summary.text
+        assert "Wristband sales less refunds 22.70 Sales not synced 22.00" in summary.text
+        assert "Some money is not attributed" in summary.text
+        assert "Missing sales and corrections 1.00" in browser.get("/sales").text
 
 
 def test_chart_shortens_long_breaks_and_shows_refunds_below_the_axis():

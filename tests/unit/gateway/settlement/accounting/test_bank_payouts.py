@@ -187,8 +187,8 @@ def test_the_summary_sets_apart_a_thiefs_top_ups_and_taps_that_are_not_synced(tm
     night.office.append(Kind.REVOCATION, night.venue.revocation(night.till.device, cutoff))
     printed = " ".join(tapmesh("settlement", "summary", "--dir", night.upload(without=[lost])).split())
     assert "- Top-ups after a revoked till's cutoff 90.00 = Paid in 50.00" in printed
-    assert "+ In suspense 7.00 = Accounted for 50.00 The totals agree." in printed
-    assert "Debits not synced, still counted as owed 4.00" in printed
+    assert "+ In suspense 7.00 = Accounted for 50.00 Some money is not attributed" in printed
+    assert "+ Sales not synced 4.00" in printed and "+ Owed to guests 30.00" in printed
 
 
 def test_payouts_reopen_no_night_and_can_be_archived_and_audited(ended, tmp_path, capsys):
