@@ -15,6 +15,7 @@ from gateway.office.pages import (
     sales,
     settings,
     setup,
+    summary,
     traders,
 )
 
@@ -29,6 +30,7 @@ MODULES: Final = (
     closing,
     adjustments,
     payouts,
+    summary,
     traders,
     exports,
 )
