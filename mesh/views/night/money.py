@@ -77,23 +77,23 @@ class EventMoney:
     def __init__(self, holdings: Holdings, nights: Sequence[Night], cases: Sequence[Case], wording: Wording) -> None:
         self._holdings, self._nights, self._cases, self._wording = holdings, nights, cases, wording
         reader, index = TapReader(holdings), NightIndex(nights)
-        self._index, self._wristbands = index, examine_wristbands(holdings, reader)
-        self.unposted = self._wristbands.unposted
+        self._index, self.wristbands = index, examine_wristbands(holdings, reader)
+        self.unposted = self.wristbands.unposted
         registers = read_registers(holdings, self.unposted, index)
         logs = {log.log_id: log for of_register in registers.values() for log in of_register}
-        missing = find_missing_money(holdings, reader, self._wristbands.with_gaps, logs)
-        self._before_reissues = find_missing_before_reissues(holdings, reader, self._wristbands.replaced)
+        missing = find_missing_money(holdings, reader, self.wristbands.with_gaps, logs)
+        self._before_reissues = find_missing_before_reissues(holdings, reader, self.wristbands.replaced)
         stored = [part for log in logs.values() for part in log.nights]
         self._adjustments = night_adjustments(holdings.views, nights)
         stored += adjusted_takings(holdings, self._adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
         shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
         self._shifts = adjust_drawers(shifts, self._adjustments, nights)
-        self._losses = list_losses(holdings, self._wristbands.losses)
+        self._losses = list_losses(holdings, self.wristbands.losses)
 
     def section(self, number: int, *, night_only: bool = False) -> MoneySection:
         """Return the amounts for a night. With `night_only`, the sales and top-ups of other nights are left out."""
-        holdings, wording, wristbands, event = self._holdings, self._wording, self._wristbands, self._amounts
+        holdings, wording, wristbands, event = self._holdings, self._wording, self.wristbands, self._amounts
         amounts = _restrict(event, self._index, number) if night_only else event
         drawers = drawers_of_night(self._shifts, number)
         closed = {str(part.device.serial) for part in self._nights[number - 1].devices if part.close is not None}
