@@ -15,6 +15,7 @@ from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.decisions import blocking_conflicts
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout, has_rivals, in_doubt_minor, rivals_of
 from mesh.views.wristbands.reissues import outgoing_reissues
+from mesh.views.wristbands.replacements import assess_replaced
 from mesh.views.wristbands.statement import (
     AccountStatement,
     wristband_statement,
@@ -74,8 +75,9 @@ def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Pa
 def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Payable:
     cards = views.cards
     account, predecessors = cards.account(card), cards.predecessors(card)
+    replaced = assess_replaced(cards, card) if statement.owed_minor else None
     reasons = {
-        Hold.BLOCKED: _has_open_case(account),
+        Hold.BLOCKED: _has_open_case(account) or (replaced is not None and replaced.needs_decision),
         Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
         Hold.MISSING_TAPS: statement.has_gaps,
         Hold.RESERVED: bool(views.approvals.open(card)),

@@ -200,3 +200,15 @@ def test_postgresql_with_a_read_only_role_and_a_lost_connection(tmp_path, office
         assert "32.50 EUR" in guest.claim().text and "Claim received" in guest.page.text
         event.release(event.pay(event.claims()[0], 3250))
         assert "Transfer sent" in guest.sign_in().text
+
+
+def test_purchases_from_before_a_replacement_are_shown_as_held_back(event, guest):
+    old = event.issue(2, 2000)
+    event.till.time_ms = event.bar.time_ms + 60_000
+    event.band.reissue(event.till, old, 2000)
+    old.sell(event.bar, 1500)
+    event.bar.time_ms += 120_000
+    old.sell(event.bar, 300)
+    event.upload()
+    for text in (guest.sign_in().text, office_history(event)):
+        assert "57.00" in text and "15.00 is held back" in text

@@ -17,15 +17,17 @@ from mesh.views.wristbands.reissues import record_after_reissue
 from mesh.views.wristbands.standing import WristbandStatus
 from reader.card import ValidWristband, record_of
 from reader.orders.intent import Basket
-from reader.register.reissue import CannotReissue, parse_account_command
+from reader.register.reissue import CannotReissue, parse_account_command, with_sync_warning
 from reader.register.sightings import SIGHTINGS_FILE, Sightings
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance
+from reader.tap.venue_views import VenueViews
 from reader.wristbands.amounts import amount_for
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband
 from reader.wristbands.statement import MiniStatement, mini_statement
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.histories.clone_case import ClonedWristband
 
 
 class Scene:
@@ -286,3 +288,32 @@ def test_a_number_names_one_wristband_or_says_why_not():
         find_wristband("0000-0000", [one])
     with pytest.raises(NoSuchWristband, match="3f9a77c200000001, 3f9a77c200000002"):
         find_wristband("3f9a-77c2", [one, other])
+
+
+async def test_till_warns_that_bars_are_out_of_touch(scene):
+    async with scene.open_till() as device:
+        order = await parse_account_command(f"reissue {scene.number}", device, None)
+        assert "No contact with bar (+2): purchases there" in with_sync_warning(order, device, 0).note
+
+
+async def test_purchases_from_before_a_replacement_are_neither_moved_on_nor_paid_in_cash(scene):
+    scene.others.append(ClonedWristband().office)
+    old, scene.band = scene.band, Wristband(scene.venue, 2)
+    scene.bank.time_ms += 60_000
+    scene.band.reissue(scene.bank, old, 2000)
+    old.sell(scene.bar, 1500)
+
+    async def cash():
+        async with scene.open_till(again=True) as device:
+            band = scene.band
+            status = VenueViews(device.views, bytes.hex).settlement_status(band.card, band.record)
+            presented = PresentedWristband(band.card, ValidWristband(band.record, band.sealed, 0, None), None, status)
+            return amount_for(Basket(Operation.PAYOUT, 0, bytes(16)), presented)
+
+    order = await scene.reissue()
+    assert order.amount_minor == await cash() == 500 and "EUR 15.00 is held back" in order.note
+    scene.band.tap(scene.bank, Operation.PAYOUT, 500)
+    assert "previous wristband" in (await cash()).staff
+    async with scene.open_till(again=True) as device:
+        with pytest.raises(CannotReissue, match="held back"):
+            await parse_account_command(f"reissue {scene.number}", device, None)

@@ -115,7 +115,7 @@ def test_voided_and_untrusted_purchases_go_back_to_the_guest():
     scene.charge()
     assert scene.balances() == [0, 6000, 0]
     scene.office.append(Kind.REVOCATION, VENUE.revocation(scene.bar_a.device))
-    assert scene.needs_decision()
+    assert scene.payable(scene.old).holds == (Hold.BLOCKED,), "the refund must not expire on the old wristband"
     scene.charge()
     assert scene.balances() == [0, 15000, 0] and not scene.needs_decision()
 
