@@ -103,6 +103,10 @@ class ConfirmMove(Remedy):
     words, action = "venue moved", "confirm the move"
 
 
+class BackUp(Remedy):
+    words, action = "venue backup", "back up the event"
+
+
 class PublishPrices(Remedy):
     words, action = "catalogue publish", "publish a price list"
 

@@ -26,6 +26,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.Revoke: Button("Revoke", "/devices#enrolled", "/devices/remove?device="),
     remedies.Retire: Button("Retire", "/devices#enrolled", "/devices/remove?device="),
     remedies.ConfirmMove: Button("Confirm the move", "/devices"),
+    remedies.BackUp: Button("Back up the event", "/backup#full"),
     remedies.PublishPrices: Button("Upload a price list", "/lists"),
     remedies.DeliverStock: Button("Record a delivery", "/lists"),
     remedies.ChangeLimits: Button("Change the limits", "/settings"),

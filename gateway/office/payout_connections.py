@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from gateway.settlement_api import HeadsResponse
 from gateway.upstreams.discovery import discover_ledgers
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
 from mesh.core.kinds import Role
@@ -30,18 +31,21 @@ def connect_office(
 ) -> DirectoryOffice:
     """`sync_with` syncs, given the ledger's address. Without `ledger`, an export finds it as a gateway does."""
     given = parse_upstream(ledger) if ledger else None
+    epoch: bytes | None = None
 
     def sync() -> None:
         collect_closed_devices()
         sync_with(ledger)
 
     def ledger_heads() -> Heads:
-        nonlocal ledger
+        nonlocal ledger, epoch
         address = given or trio.run(partial(find_ledger, venue, interface, mdns=mdns))
         ledger = str(address)  # The next sync then needs no gateway.
-        return trio.run(_fetch_manager_heads, venue, address)
+        response = trio.run(_fetch_manager_heads, venue, address)
+        epoch = response.epoch
+        return {log.log_id: log.heads for log in response.logs}
 
-    return DirectoryOffice(venue, sync, ledger_heads)
+    return DirectoryOffice(venue, sync, ledger_heads, lambda: epoch)
 
 
 async def find_ledger(venue: Path, interface: str | None, *, mdns: bool) -> SettlementAddress:
@@ -70,11 +74,11 @@ async def find_ledger(venue: Path, interface: str | None, *, mdns: bool) -> Sett
     return found[0]
 
 
-async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> Heads:
+async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> HeadsResponse:
     revoked = {statement.serial for statement in open_authority(venue / AUTHORITY_DIRECTORY).revocations()}
     client = SettlementClient(load_identity(venue / MANAGER_DIRECTORY), address, is_revoked=revoked.__contains__)
     try:
-        response = await client.manager_heads()
+        return await client.manager_heads()
     except PeerError as error:
         raise PayoutRefused(
             f"the ledger at {address} could not be asked whether another office has paid ({error}). No file was "
@@ -84,4 +88,3 @@ async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> Heads
         ) from error
     finally:
         await client.close()
-    return {log.log_id: log.heads for log in response.logs}

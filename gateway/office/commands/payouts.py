@@ -25,7 +25,7 @@ from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
 from mesh.office.payouts.bank_files import make_debtor
-from mesh.office.payouts.directory import DirectoryOffice, prepare_directory
+from mesh.office.payouts.directory import DirectoryOffice, entries_file, prepare_directory
 from mesh.office.payouts.planning import Plan, event_config
 from mesh.office.payouts.procedure import cancel_run, confirm_run, record_returns
 from mesh.office.payouts.release import ExportOptions
@@ -111,6 +111,7 @@ def run(
     default=Path(),
     help="Directory for the files [default: the current one].",
 )
+@click.option("--earlier-runs", metavar="RUN,...", help="After a restore: all runs exported so far, or 'none'.")
 @decimal_comma_option
 @page_options
 @network_options
@@ -124,6 +125,7 @@ def export(  # noqa: PLR0913 - one parameter per option
     bic: str,
     day: datetime | None,
     out: Path,
+    earlier_runs: str | None,
     page: str | None,
     decimal_comma: bool,
     no_page: bool,
@@ -136,16 +138,18 @@ def export(  # noqa: PLR0913 - one parameter per option
     Exporting again gives the same files. RUN may be left out if only one run awaits its export.
     """
     debtor = make_debtor(holder or "", iban or "", bic) if holder or iban or bic else None
-    options = ExportOptions(datetime.now().astimezone().date(), debtor, day.date() if day else None, decimal_comma)
+    today = datetime.now().astimezone().date()
+    options = ExportOptions(today, debtor, day.date() if day else None, decimal_comma, earlier_runs)
     prepare_directory(out)
     _fetch_entries(venue, network)
     result, paths = _connect(venue, **network).export(name, options, out, page, use_page=not no_page)
+    entries = entries_file(out, result)
     if as_json:
         files: reports.Document = {"files": list(map(str, paths)), "is_repeat": result.is_repeat}
-        left_out = list(map(reports.held_fields, result.left_out))
-        print_json({**reports.run_fields(result.run), **files, "left_out": left_out})
+        left_out, saved = list(map(reports.held_fields, result.left_out)), str(entries) if entries else None
+        print_json({**reports.run_fields(result.run), **files, "left_out": left_out, "entries_file": saved})
     else:
-        echo_lines(reports.export_lines(result, paths))
+        echo_lines(reports.export_lines(result, paths, entries))
 
 
 @payouts.command("list")

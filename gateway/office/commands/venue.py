@@ -10,6 +10,7 @@ import click
 import trio
 
 from gateway.office.commands.approvals import approvals_command, release_command
+from gateway.office.commands.backup import backup_command
 from gateway.office.commands.enrolment import codes, enrol_from_list, root, welcome
 from gateway.office.commands.keys import keys
 from gateway.office.commands.limits import limits_command
@@ -68,6 +69,7 @@ venue.add_command(rotate_command)
 venue.add_command(keys)
 venue.add_command(publish)
 venue.add_command(moved)
+venue.add_command(backup_command)
 venue.add_command(vouchers)
 venue.add_command(approvals_command)
 venue.add_command(release_command)

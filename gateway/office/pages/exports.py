@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from pathlib import Path
-from typing import Final
 from urllib.parse import urlencode
 
-from gateway.office.handlers import Download, Routes, Visit
+from gateway.office.backup import (
+    BACKUP_PREFIX,
+    EXPORTS_DIRECTORY,
+    describe_backup,
+    find_ledger_directory,
+    write_full_backup,
+)
+from gateway.office.handlers import Done, Download, Routes, Submission, Visit
 from mesh.errors import LocalError
 from mesh.office.payouts.directory import prepare_directory
-
-EXPORTS_DIRECTORY: Final = "exports"
 
 routes = Routes()
 
@@ -29,6 +34,17 @@ def list_exports(venue: Path, directories: str) -> dict[Path, str]:
 
 def download_address(path: Path) -> str:
     return f"/exports?{urlencode({'directory': path.parent.name, 'name': path.name})}"
+
+
+@routes.action("/backup/full", "Backing up the event")
+def back_up(form: Submission) -> Done:
+    given = Path(form.text("ledger_dir")) if form.text("ledger_dir") else None
+    ledger = None if form.flag("no_ledger") else find_ledger_directory(form.venue, given)
+    for previous in list_exports(form.venue, BACKUP_PREFIX):  # It is large, and only waited to be downloaded.
+        previous.unlink()
+    name = f"{BACKUP_PREFIX}-{datetime.now().astimezone():%Y-%m-%d-%H%M}.tar.gz"
+    write_full_backup(form.venue, ledger, path := export_directory(form.venue, BACKUP_PREFIX) / name)
+    return Done(*describe_backup(ledger), links={f"Download {name}": download_address(path)})
 
 
 @routes.page("/exports")

@@ -15,7 +15,7 @@ from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.office.payouts.bank_files import make_debtor
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Imported, fetch_claims, open_with_views
-from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.payouts.directory import DirectoryOffice, entries_file
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.procedure import Reversal, cancel_run, record_returns
@@ -124,12 +124,13 @@ def run(form: Submission) -> Done | Page:
 def export(form: Submission) -> Done:
     account = form.text("holder"), form.text("iban"), form.text("bic")
     debtor = make_debtor(*account) if any(account) else None
-    today = datetime.now().astimezone().date()
-    options = ExportOptions(today, debtor, parse_day(form.text("day")), form.flag("decimal_comma"))
+    today, day = datetime.now().astimezone().date(), parse_day(form.text("day"))
+    options = ExportOptions(today, debtor, day, form.flag("decimal_comma"), form.text("earlier_runs"))
     office, directory = _office(form), export_directory(form.venue, _BANK_FILES)
     result, paths = office.export(form.text("run"), options, directory, use_page=not form.flag("no_page"))
-    links = {f"Download {path.name}": download_address(path) for path in paths}
-    return Done(*filter(None, reports.export_lines(result, paths)), links=links)
+    entries = entries_file(directory, result)
+    links = {f"Download {path.name}": download_address(path) for path in (*paths, entries) if path}
+    return Done(*filter(None, reports.export_lines(result, paths, entries)), links=links)
 
 
 @routes.action("/payouts/cancel", "Cancelling the run")

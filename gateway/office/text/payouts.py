@@ -20,7 +20,7 @@ from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan
 from mesh.office.payouts.procedure import Export
 from mesh.office.payouts.runs import Run, short_id, total_minor
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
-from mesh.remedies import CancelRun, ListCases, ListClaims, advise, option
+from mesh.remedies import BackUp, CancelRun, ListCases, ListClaims, advise, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.payable import Hold
 from mesh.views.wristbands.number import wristband_number
@@ -160,7 +160,7 @@ def plan_document(plan: Plan, run_id: bytes | None) -> Document:
     }
 
 
-def export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
+def export_lines(result: Export, paths: list[Path], entries: Path | None) -> Iterator[str]:
     run, files, totals = result.run, result.files, list[str]()
     if files is not None:
         amounts = [(payout.body.method, payout.body.amount_minor) for payout in files.payouts]
@@ -173,6 +173,9 @@ def export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
         lines.append("Submit each file to your bank once, and keep it as an accounting record.")
     if pending := run.in_state(PayoutState.PENDING):
         lines.append(f"Not in the files: {len(pending):,}. To pay them in a new run, first cancel run {run.name}.")
+    if entries:
+        lines.append(f"Copy {entries} to another disk. It is not for the bank: it tells a restored office of this run.")
+        lines.append(advise("Then ", BackUp("FILE"), "."))
     return join_sections(totals, held_lines("Left out and cancelled", result.left_out, result.currency), lines)
 
 

@@ -69,7 +69,8 @@ class _Office:
             self._run("payouts", "import", str(path), measured_as=f"import {number}")
         self._run("payouts", "run", "--sign", *self._network, measured_as="run --sign")
         out = ("--ledger", ledger, "--out", str(self._directory.path), "--json")
-        exported = self._run("payouts", "export", *out, *_DEBTOR, *self._network, measured_as="export")
+        options = *out, *_DEBTOR, "--earlier-runs=none"  # The office is a copy.
+        exported = self._run("payouts", "export", *options, *self._network, measured_as="export")
         xml = Path(json.loads(exported)["files"][0]).read_text("ascii")
         totals = f"<NbOfTxs>{claims}</NbOfTxs><CtrlSum>{expected_minor // 100}.{expected_minor % 100:02}</CtrlSum>"
         if totals not in xml or xml.count("<CdtTrfTxInf>") != claims:

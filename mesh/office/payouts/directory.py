@@ -4,22 +4,30 @@ from __future__ import annotations
 
 import os
 import secrets
+import shutil
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, closing
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
+from mesh.core.entry import NO_PREV
 from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.claims import Fetched, open_claims
+from mesh.office.payouts.earlier_runs import check_earlier_runs, recovery_logs
 from mesh.office.payouts.guest_page import page_errors
 from mesh.office.payouts.planning import Plan, assume_posted, plan_run
 from mesh.office.payouts.procedure import Entries, Export, Heads, export_run, sign_run
 from mesh.office.payouts.release import Exporter, ExportOptions
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.shell.system.files import write_new_file
+from mesh.office.payouts.runs import Run
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, open_authority
+from mesh.shell.identity.restore_detection import birth_time, was_copied
+from mesh.shell.storage.store import BatchStore, Durability
+from mesh.shell.system.files import create_file, write_new_file
+from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 
 
@@ -30,6 +38,8 @@ class DirectoryOffice:
     venue: Path
     sync: Callable[[], None]
     ledger_heads: Callable[[], Heads]
+    ledger_epoch: Callable[[], bytes | None] = lambda: None
+    """The epoch of the ledger that gave the latest heads."""
 
     def create_run(
         self,
@@ -63,8 +73,21 @@ class DirectoryOffice:
         with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("No file was written"):
             claims.fetch()
             exporter = Exporter(claims.store.load(), claims.commitments, options)
-        result = export_run(self, name, exporter)
+        result = export_run(self, name, exporter, partial(self._check_after_restore, stated=options.earlier_runs))
+        if (path := entries_file(directory, result)) and not path.exists():
+            with self.holdings() as holdings:
+                _write_entries(holdings, path)
         return result, _write_bank_files(directory, result)
+
+    def _check_after_restore(self, views: DeviceViews, run: Run, stated: str | None) -> None:
+        """Ask for the earlier runs once for each copy of the office and epoch of the ledger, except the originals."""
+        key_file, epoch = self.venue / AUTHORITY_DIRECTORY / ROOT_KEY_FILE, self.ledger_epoch()
+        has_new_ledger = epoch is not None and bool(views.receipts.known_epochs() - {epoch})
+        checked = self.venue / f"runs-checked-{birth_time(key_file)}-{(epoch or b'').hex()}"
+        if stated or ((was_copied(key_file) or has_new_ledger) and not checked.exists()):
+            check_earlier_runs(views, run, stated)
+            if not checked.exists():
+                write_new_file(checked, b"")
 
     def holdings(self) -> AbstractContextManager[Holdings]:
         return manager_holdings(self.venue)
@@ -82,6 +105,24 @@ def prepare_directory(directory: Path) -> None:
         raise LocalError(f"{directory} cannot be created: {error.strerror}. Nothing was changed") from error
     if not os.access(directory, os.W_OK | os.X_OK):
         raise LocalError(f"{directory} is not writable. Nothing was changed")
+
+
+def entries_file(directory: Path, export: Export) -> Path | None:
+    """Return the file from which a restored office loads this run and all earlier ones."""
+    return None if export.files is None else directory / f"payouts-{export.run.name}.entries"
+
+
+def _write_entries(holdings: Holdings, path: Path) -> None:
+    """Write a store for `tapmesh device load`, which works out any branches itself."""
+    with create_file(path, private=True) as file, TemporaryDirectory() as scratch:
+        with closing(BatchStore(Path(scratch, path.name), Durability.PROCESS)) as store, store.transaction():
+            for log_id in recovery_logs(holdings):
+                store.add_log(log_id, holdings.geneses[log_id].entry)
+                for number, batch in enumerate(holdings.batches(log_id, 0, holdings.held_seq(log_id))):
+                    store.add_branch(log_id, number, batch.first_seq, NO_PREV, parent=None, attached=False)
+                    store.append_batch(batch, number, verified=False)
+        with store.path.open("rb") as written:
+            shutil.copyfileobj(written, file)
 
 
 def _write_bank_files(directory: Path, export: Export) -> list[Path]:

@@ -22,12 +22,14 @@ from mesh.office.payouts.planning import HeldBack, Plan, entry_reader, event_con
 from mesh.office.payouts.release import BankFiles, Exporter, withdrawal_command
 from mesh.office.payouts.runs import PayoutRefused, Run, select_by_id, select_run
 from mesh.remedies import CancelRun, SignRun, option
+from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""
 Entries: TypeAlias = Sequence[tuple[Kind, bytes]]
+_Check: TypeAlias = Callable[[DeviceViews, Run], None]
 _Review: TypeAlias = Callable[["Reversal"], None]
 
 _STALLED_SYNCS_MAX: Final = 4
@@ -87,9 +89,12 @@ def sign_run(office: Office, plan: Plan, commitments: Commitments, run_id: bytes
     office.append([(Kind.BANK_PAYOUT, payout.encode()) for payout in payouts])
 
 
-def export_run(office: Office, name: str | None, exporter: Exporter) -> Export:
-    """Release a run if necessary, and return its files. Raises `LocalError` unless they are safe to submit."""
-    draft = _draft_export(office, name, exporter)
+def export_run(office: Office, name: str | None, exporter: Exporter, check: _Check = lambda views, run: None) -> Export:
+    """Release a run if necessary, and return its files. Raises `LocalError` unless they are safe to submit.
+
+    `check` may refuse once the office has caught up, before anything is signed.
+    """
+    draft = _draft_export(office, name, exporter, check)
     if isinstance(draft, Export):
         return draft
     office.append(draft.entries)
@@ -100,10 +105,11 @@ def export_run(office: Office, name: str | None, exporter: Exporter) -> Export:
         return Export(run, event_config(holdings.views).currency, files, draft.left_out, is_repeat=False)
 
 
-def _draft_export(office: Office, name: str | None, exporter: Exporter) -> _Draft | Export:
+def _draft_export(office: Office, name: str | None, exporter: Exporter, check: _Check) -> _Draft | Export:
     """Return what must be signed first, or the export if the run is already released."""
     with _caught_up(office) as holdings:
         views, run = holdings.views, _select(holdings, name)
+        check(views, run)
         if run.releases:
             if missing := exporter.draft_missing_parts(views, run):
                 return _Draft(run.id, _releases(missing), (), is_release=True)

@@ -39,6 +39,8 @@ class ExportOptions:
     """Required if the run has SEPA transfers."""
     execution_date: date | None = None
     decimal_comma: bool = False
+    earlier_runs: str | None = None
+    """Required after a restore: see :mod:`mesh.office.payouts.earlier_runs`."""
 
 
 @dataclass(frozen=True, slots=True)

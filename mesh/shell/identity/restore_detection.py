@@ -38,7 +38,7 @@ def detect_origin(key_file: Path) -> AuthorityOrigin:
     recorded = _recorded_times(key_file)
     if not recorded:
         return AuthorityOrigin.UNKNOWN
-    return AuthorityOrigin.HERE if _birth_time(key_file) in recorded else AuthorityOrigin.COPY
+    return AuthorityOrigin.HERE if birth_time(key_file) in recorded else AuthorityOrigin.COPY
 
 
 def was_copied(key_file: Path) -> bool:
@@ -56,14 +56,14 @@ def record_location(key_file: Path) -> None:
     with suppress(AlreadyExists):
         make_new_directory(key_file.parent / LOCATIONS_DIRECTORY)
     with suppress(AlreadyExists):
-        write_new_file(key_file.parent / LOCATIONS_DIRECTORY / _birth_time(key_file), b"")
+        write_new_file(key_file.parent / LOCATIONS_DIRECTORY / birth_time(key_file), b"")
 
 
 def _recorded_times(key_file: Path) -> set[str]:
     return {path.name for path in (key_file.parent / LOCATIONS_DIRECTORY).glob("[0-9]*")}
 
 
-def _birth_time(path: Path) -> str:
+def birth_time(path: Path) -> str:
     """Return a file's birth time in nanoseconds, or "0" if unsupported, which disables detection."""
     libc = ctypes.CDLL(None)
     buffer = ctypes.create_string_buffer(_STATX_BYTES)

@@ -276,6 +276,10 @@ class AcknowledgementsView:
         self.verify(log_id)
         return [service.certificate for service in self._trusted() if self._settled_seq(service, log_id) < seq]
 
+    def known_epochs(self) -> set[bytes]:
+        """Return the epochs of all services, including superseded epochs and revoked services."""
+        return {epoch_key[_SERVICE_KEY_BYTES:] for epoch_key in self._epochs}
+
     def live_epochs(self, signer: DeviceCertificate) -> frozenset[bytes]:
         """Return the known epochs that this service has not superseded."""
         service = self._services.get(signer.der)

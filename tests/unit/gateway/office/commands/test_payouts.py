@@ -2,6 +2,7 @@
 
 import shutil
 import sqlite3
+import subprocess
 from contextlib import closing
 from types import SimpleNamespace
 
@@ -9,12 +10,16 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.office.commands import payouts as cli
+from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
 from mesh.entries.bank_payout import ReversalReason
 from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.registry_recovery import confirm_moved
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, GuestEvent, create_office, serving
+from tests.support.night.closing import tapmesh
+from tests.support.night.logs import acknowledgements
 from tests.support.payout_desk import Desk
 
 
@@ -33,7 +38,9 @@ def desk(tmp_path, new_office, monkeypatch):
         for name in ("fetch_entries", "sync_with_devices"):
             monkeypatch.setattr(cli, name, lambda *arguments, **options: reached)
         monkeypatch.setattr(
-            cli, "connect_office", lambda *_, mdns: DirectoryOffice(venue, lambda: None, desk.ledger_heads)
+            cli,
+            "connect_office",
+            lambda venue, *_, mdns: DirectoryOffice(venue, lambda: None, desk.ledger_heads, lambda: event.ledger.epoch),
         )
         yield desk
 
@@ -72,7 +79,7 @@ def test_competing_claims_are_held_until_one_is_chosen_and_can_be_erased_everywh
         assert "Export or cancel the run first" in ended.run("erase", ended.number, "--page", page, code=2)
     assert "--no-page" in ended.run("erase", "--all", "--page", page, code=2)
     ended.export()
-    (file,) = ended.venue.with_name("bank").iterdir()
+    (file,) = ended.venue.with_name("bank").glob("*.xml")
     assert b"Joerg Muessig" in file.read_bytes() and file.stat().st_mode & 0o077 == 0
     assert not any(IBAN.encode() in path.read_bytes() for path in ended.venue.rglob("*") if path.is_file())
     assert "Erased 0 claims" in ended.run("erase", "--paid-before=2020-01-01")
@@ -196,3 +203,42 @@ def test_more_entries_than_fit_one_batch_are_appended(desk):
     entries = [(1000, b"")] * 600 + [(1000, bytes(30_000))] * 10
     DirectoryOffice(desk.venue, lambda: None, dict).append(entries)
     assert max(head.seq for heads in desk.ledger_heads().values() for head in heads) == len(entries)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_signed_before_copy", [False, True])
+def test_run_that_was_lost_with_office_and_ledger_is_not_paid_again(ended, tmp_path, is_signed_before_copy):
+    confirm_moved(ended.venue)
+    ended.import_rows(f"Ann,{IBAN}")
+    if is_signed_before_copy:
+        ended.run("run", "--sign")
+    (tmp_path / "new").mkdir()
+    subprocess.run(["cp", "-a", "event", "ledger", "new"], cwd=tmp_path, check=True)
+    ended.run("run", "--sign")
+    assert "tapmesh venue backup" in ended.export()
+    (entries,) = tmp_path.glob("bank/*.entries")
+    paid = entries.stem.removeprefix("payouts-")
+
+    ended.venue, event = tmp_path / "new/event", ended.event
+    event.ledger = event.enter_context(closing(SqliteLedger(tmp_path / "new/ledger/settlement.db", event.venue.root)))
+    confirm_moved(ended.venue)
+    ended.run("run", "--sign")
+    for blank in ((), ("--earlier-runs= ,",)):
+        assert "may lack a run that your bank has paid" in ended.export(*blank, code=2)
+    assert "could be paid twice" in ended.export("--earlier-runs", paid, code=2)
+    tapmesh("device", "load", entries, "--dir", ended.venue)
+    if not is_signed_before_copy:
+        assert f"lacks {paid}" in ended.export("--earlier-runs=none", code=2)
+    assert ("exported before" if is_signed_before_copy else "Left out") in ended.export("--earlier-runs", paid)
+    assert "exported before" in ended.export(paid), "the question is asked only once"
+    assert len({path.read_bytes() for path in tmp_path.rglob("*.xml")}) == 1
+
+
+@pytest.mark.full
+def test_original_office_asks_for_earlier_runs_if_another_ledger_acknowledged_the_sales(ended):
+    ended.import_rows(f"Ann,{IBAN}")
+    ended.run("run", "--sign")
+    heads = [(log, log.head_seq, 0) for log in ended.event.logs]
+    store_logs(ended.venue / "manager", acknowledgements(ended.event.venue, *heads))
+    assert "--earlier-runs" in ended.export(code=2)
+    assert "Submit each file" in ended.export("--earlier-runs=none")

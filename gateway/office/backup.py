@@ -1,0 +1,117 @@
+"""The full backup: one tar file with the office as `event` and the ledger's device as `ledger`. Both may be running."""
+
+from __future__ import annotations
+
+import os
+import tarfile
+from contextlib import closing, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import apsw
+
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
+from mesh.core.kinds import Role
+from mesh.errors import StorageError, TapmeshError
+from mesh.office.payouts.claim_store import CLAIMS_FILE
+from mesh.remedies import Refusal, option
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.system.files import create_file, require_creatable
+
+EXPORTS_DIRECTORY: Final = "exports"
+BACKUP_PREFIX: Final = "full-backup"
+_SYSTEM_DEVICES: Final = Path("/var/lib/tapmesh")
+_CACHES: Final = ("checkpoint.db*", "settlement-views.db*", "backends*.db*")
+_OMITTED: Final = (*_CACHES, f"{DATABASE_FILE}*", "*.db-*", "lock", "lock.*", ".*", f"{BACKUP_PREFIX}*")
+
+
+def find_ledger_directory(venue: Path, given: Path | None) -> Path:
+    """Check `given`, or else find the event's only settlement service on this computer. Raises `Refusal`."""
+    devices = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
+    services = [device for device in devices if Role.SETTLEMENT in device.roles]
+    nearby = (path for parent in (venue.resolve().parent, Path(), _SYSTEM_DEVICES) for path in parent.glob("*/"))
+    found = set()
+    for directory in [given] if given else nearby:
+        with suppress(TapmeshError, OSError):
+            if read_device_certificates(directory)[1] in services:
+                found.add(directory.resolve())
+    if len(found) == 1:
+        return found.pop()
+    cause = "several ledgers of this event were" if found else "no readable ledger of this event was"
+    raise Refusal(
+        f"{cause} found {f'in {given}' if given else 'on this computer'}, so no backup was written. Give its directory",
+        option(" with --ledger-dir"),
+        ". If it runs elsewhere, back it up there, and ",
+        option("add --no-ledger", "leave it out of this backup"),
+    )
+
+
+def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
+    """Create `path`, or raise a `TapmeshError` and leave no file. `venue` needs room for a copy of one database."""
+    root = open_authority(venue / AUTHORITY_DIRECTORY).root
+    require_creatable(path)
+    with (
+        create_file(path, private=True) as file,
+        tarfile.open(fileobj=file, mode="w:gz", compresslevel=1, dereference=True) as archive,
+        TemporaryDirectory(prefix=".backup-", dir=venue) as scratch,
+    ):
+        snapshot = Path(scratch, "snapshot")
+        _add_member(archive, venue, "event")
+        for name in (AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, CLAIMS_FILE, EXPORTS_DIRECTORY):
+            _add_tree(archive, venue / name, f"event/{name}", snapshot)
+        if ledger is not None:
+            _add_tree(archive, ledger, "ledger", snapshot)
+            locate_ledger(ledger, root).back_up(snapshot)
+            _add_member(archive, snapshot, f"ledger/{DATABASE_FILE}")
+
+
+def _add_tree(archive: tarfile.TarFile, source: Path, name: str, snapshot: Path) -> None:
+    if source.exists() and not os.access(source, os.R_OK):
+        raise Refusal(f"this user cannot read {source}, so no backup was written")
+    if source.is_dir():
+        _add_member(archive, source, name)
+        for child in sorted(source.iterdir()):
+            if not any(map(child.match, _OMITTED)):
+                _add_tree(archive, child, f"{name}/{child.name}", snapshot)
+    elif source.is_file() and source.suffix == ".db":
+        _copy_database(source, snapshot)
+        _add_member(archive, snapshot, name)
+        snapshot.unlink()
+    elif source.is_file():
+        _add_member(archive, source, name)
+
+
+def _add_member(archive: tarfile.TarFile, source: Path, name: str) -> None:
+    """Add a file or an empty directory, which will belong to whoever unpacks it."""
+
+    def without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
+        member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+        return member
+
+    archive.add(source, name, recursive=False, filter=without_owner)
+
+
+def _copy_database(source: Path, target: Path) -> None:
+    """Copy one committed state, including the write-ahead log."""
+    target.touch(mode=0o600)
+    try:
+        with (
+            closing(apsw.Connection(str(source), flags=apsw.SQLITE_OPEN_READONLY)) as original,
+            closing(apsw.Connection(str(target))) as copy,
+        ):
+            original.set_busy_timeout(BUSY_MS)
+            with copy.backup("main", original, "main") as backup:
+                backup.step()
+    except apsw.Error as error:
+        raise StorageError(f"{source} cannot be copied ({error}), so no backup was written") from error
+
+
+def describe_backup(ledger: Path | None) -> list[str]:
+    contents = "but not the ledger" if ledger is None else f"and the ledger in {ledger}"
+    return [
+        f"Backed up the office with its claims, {contents}.",
+        "Keep the file safe, away from this computer. It has the root key and guests' bank details.",
+    ]

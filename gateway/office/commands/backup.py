@@ -1,0 +1,31 @@
+"""`tapmesh venue backup`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from mesh.commands.options import DIRECTORY, venue_option
+from mesh.commands.output import echo_lines, exit_on_error
+
+
+@click.command("backup")
+@click.argument("file", type=click.Path(path_type=Path))
+@venue_option
+@click.option("--ledger-dir", type=DIRECTORY, help="The ledger's device directory [default: search this computer].")
+@click.option("--no-ledger", is_flag=True, help="Leave out the ledger, if it runs on another computer.")
+def backup_command(file: Path, venue: Path, ledger_dir: Path | None, *, no_ledger: bool) -> None:
+    """Back up the office, its claims and the ledger to the new file FILE. Works while they run.
+
+    To restore, unpack it in an empty directory with 'tar -xzf FILE'. That gives the event directory ./event, and the
+    ledger's device directory ./ledger.
+    """
+    from gateway.office import backup  # noqa: PLC0415 - the other venue commands start without the ledger's modules
+
+    if ledger_dir and no_ledger:
+        raise click.UsageError("give either --ledger-dir or --no-ledger")
+    with exit_on_error():
+        ledger = None if no_ledger else backup.find_ledger_directory(venue, ledger_dir)
+        backup.write_full_backup(venue, ledger, file)
+    echo_lines(backup.describe_backup(ledger))

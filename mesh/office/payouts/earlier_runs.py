@@ -1,0 +1,59 @@
+"""The check against paying a run again after a restore (docs/spec/payout-runs.md). No I/O.
+
+An office and a ledger that were lost together come back with the same gap, so neither can vouch for the other. Only the
+organiser's bank records can.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from mesh.entries.bank_payout import PayoutMethod
+from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id
+from mesh.remedies import option
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.holdings import Holdings
+from mesh.views.wristbands.payouts import PayoutState
+
+NO_RUNS: Final = "none"
+_LOAD_ADVICE: Final = (
+    "its guests could be paid twice, so no file was written. Restore a newer backup, or load the file "
+    "payouts-RUN.entries from that export with 'tapmesh device load'. If both are lost, see docs/operating/payouts.md"
+)
+
+
+def recovery_logs(holdings: Holdings) -> list[bytes]:
+    """Return the ids of the managers' logs with payouts, and with the decisions that their amounts depend on."""
+    return list(filter(holdings.views.closes.has_postings, holdings.geneses))
+
+
+def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None:
+    """Refuse to export `run` unless the office has exactly the exported runs that the organiser lists.
+
+    `stated` is their ids, separated by commas or spaces, or :data:`NO_RUNS`.
+    """
+    names = (stated or "").lower().replace(",", " ").split()
+    if not names:
+        raise PayoutRefused(
+            "this office or the ledger was restored, copied or replaced, and may lack a run that your bank has paid. "
+            "No file was written. Look up all earlier runs in your bank files and at your bank, and list their ids ",
+            option(
+                f"with --earlier-runs RUN,RUN or --earlier-runs {NO_RUNS}", f"under Earlier runs, or enter {NO_RUNS}"
+            ),
+        )
+    exported = {one.id: one for one in find_runs(views) if _is_exported(one)}
+    listed = {select_by_id(exported, name, "exported run", _LOAD_ADVICE).id for name in names if name != NO_RUNS}
+    if omitted := [one.name for one in exported.values() if one.id not in {run.id, *listed} and _has_transfers(one)]:
+        raise PayoutRefused(
+            f"your list of earlier runs lacks {', '.join(omitted)}, so it may lack others too. No file was written. "
+            "Check it against your bank's records, and include runs that were exported but not submitted yet"
+        )
+
+
+def _is_exported(run: Run) -> bool:
+    """Return True if the run's whole release is here, with all its payouts."""
+    return bool(run.releases) and sum(one.was_released for one in run.payouts) >= run.releases[0].body.count
+
+
+def _has_transfers(run: Run) -> bool:
+    return any(one.body.method is not PayoutMethod.DONATION for one in run.in_state(PayoutState.RELEASED))

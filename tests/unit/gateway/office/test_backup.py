@@ -1,0 +1,44 @@
+"""The full backup, taken while the ledger is open, and unpacked with tar."""
+
+import shutil
+import subprocess
+from contextlib import closing
+
+import pytest
+
+from gateway.settlement.sqlite_store import SqliteLedger
+from tests.support.guest_page import IBAN, GuestEvent, create_office
+from tests.support.night.closing import tapmesh
+from tests.support.office import running_office
+from tests.support.payout_desk import Desk
+from tests.support.processes.programs import unwrap
+
+
+@pytest.mark.full
+def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
+    file, new = tmp_path / "all.tar.gz", tmp_path / "new"
+    with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
+        desk, command = Desk(event), ("venue", "backup", file, "--venue", event.office)
+        desk.receive_logs()
+        desk.import_rows(f"Ann,{IBAN}")
+        assert "--no-ledger" in unwrap(tapmesh(*command, code=2)) and not file.exists()
+        tapmesh("venue", "enrol", "Laptop", "--role=settlement", "--venue", event.office, "--device", new)
+        shutil.copytree(new, tmp_path / "ledger", dirs_exist_ok=True)
+        assert "several ledgers" in unwrap(tapmesh(*command, code=2))
+        shutil.rmtree(new)
+        with running_office(event.office) as browser:
+            for _ in range(2):
+                page = browser.submit(browser.get("/backup"), "/backup/full")
+                assert "Download full-backup-" in page.text
+            tapmesh(*command)
+        assert "already exists" in unwrap(tapmesh(*command, code=2))
+        claims, epoch = desk.claims(), event.ledger.epoch
+
+    new.mkdir()
+    subprocess.run(["tar", "-xzf", file], cwd=new, check=True)
+    assert file.stat().st_mode & 0o077 == 0 and not list(new.rglob("*.tar.gz"))
+    desk.venue = new / "event"
+    assert desk.claims() == claims
+    assert "37.00" in tapmesh("cases", "history", desk.number, "--venue", desk.venue)
+    with closing(SqliteLedger(new / "ledger/settlement.db", event.venue.root)) as ledger:
+        assert ledger.reports.wristband_balances() == {event.band.card: 37_00} and ledger.epoch != epoch
