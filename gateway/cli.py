@@ -13,7 +13,7 @@ import click
 
 from gateway.backends.cursors import rewind_cursors
 from gateway.backends.dead_letters import read_dead_letters
-from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.backends.local_ledger import local_ledger_files
 from gateway.backends.progress import read_clocks
 from gateway.backends.secret import format_secret, read_secrets
 from gateway.forwarding.plan import GatewayPlan, UpstreamPlan, plan_gateway
@@ -118,7 +118,7 @@ def dead_letters(directory: Path, as_json: bool) -> None:
     """
     with exit_on_error():
         load_identity(directory)
-        letters = read_dead_letters(directory / LOCAL_LEDGER_FILE)
+        letters = [letter for path in local_ledger_files(directory) for letter in read_dead_letters(path)]
     for letter in letters:
         echo(json.dumps(asdict(letter), ensure_ascii=False) if as_json else str(letter))
     if not letters and not as_json:
@@ -147,7 +147,7 @@ def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) 
             raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' in the running gateway")
         since_s, scope = (0.0, "everything") if since is None else _resend_start(since)
         names = [display_name(address.key) for address in addresses if not isinstance(address, SettlementAddress)]
-        for backend in rewind_cursors(directory / LOCAL_LEDGER_FILE, names, since_s):
+        for backend in rewind_cursors(local_ledger_files(directory), names, since_s):
             echo(f"{scope} will be resent to {backend} while this device is running")
 
 

@@ -169,13 +169,13 @@ components:
         venue_id: {$ref: "#/components/schemas/VenueId"}
         type:
           type: string
-          x-extensible-enum: [issue, top_up, sale, void, refund, payout, reissue, borne, loss]
+          x-extensible-enum: [issue, top_up, sale, void, refund, payout, reissue, borne, loss, bank_payout, adjustment]
           description: |
             `borne` is the venue's reimbursement of a clone's purchases, by a till or a manager. `loss` is a wristband's
-            overdraft.
+            overdraft. `bank_payout` and `adjustment` go only to addresses with the prefix `accounts+`.
         account:
           type: string
-          x-extensible-enum: [sales, cash, moved, borne, loss]
+          x-extensible-enum: [sales, cash, moved, borne, loss, bank, donations, paid_by_hand, expired, traders, suspense]
           description: |
             `cash` has top-ups and payouts, whether in cash or by bank card. `moved` is between two wristbands, and sums
             to 0.
@@ -187,19 +187,20 @@ components:
             charged.
         amount:
           type: integer
-          description: Negative for `void`, `refund`, `payout`, and `reissue` on the replaced wristband; 0 for an invalid tap.
-        bar: {type: string, description: The name of the signing device; empty for a `loss`.}
+          description: Negative for `void`, `refund`, `payout`, `bank_payout`, and `reissue` on the replaced wristband; 0 for an invalid tap.
+        bar: {type: string, description: "The name of the signing device; empty for a `loss`. For an `adjustment`, its bar, till or trader, if any."}
         time: {$ref: "#/components/schemas/Time"}
-        wristband: {type: string, pattern: "^[0-9a-f]{16}$", description: The wristband's id. A reissue gives the guest a new one.}
+        wristband: {type: string, pattern: "^([0-9a-f]{16})?$", description: The wristband's id. A reissue gives the guest a new one. Only an `adjustment` can have none.}
         log: {type: string, pattern: "^[0-9a-f]+$", description: The id of the device's log that has the entry.}
         seq: {type: integer, minimum: 0, description: The entry's position in that log.}
         about: {$ref: "#/components/schemas/Id", description: "For a `void`, the `tap` of the voided sale."}
         reason:
           type: string
-          x-extensible-enum: [aborted, revoked, contested, repeated, unfounded]
+          x-extensible-enum: [aborted, revoked, contested, repeated, unfounded, cancelled, returned, in_doubt, lapsed]
           description: |
             Present if the tap is not posted as signed. `contested`: its log forked. `repeated`: a duplicate.
-            `unfounded`: a void without a sale, or a reimbursement that pays nothing.
+            `unfounded`: a void without a sale, or a reimbursement that pays nothing. `cancelled`, `returned` and
+            `in_doubt` are states of a bank payout. `lapsed`: an adjustment that is not in effect.
         entry: {type: string, contentEncoding: base64, description: "The signed entry, for audits (spec/entry.md)."}
 
     Sale:

@@ -140,14 +140,24 @@ class Outbox(ABC, Generic[ChangeT]):
             record_snapshot(self._db, address, change)
 
 
-def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> list[str]:
+def rewind_cursors(paths: Sequence[Path], names: Collection[str], since_s: float = 0.0) -> list[str]:
     """Rewind the named backends, or all if `names` is empty, to before Unix time `since_s`.
 
-    Return their display names. The forwarding program may have the file open.
+    Return their display names. The forwarding program may have the files open.
     Raises `LocalError` if no backend matches.
     """
-    if not path.exists():
-        raise LocalError(f"this device has not delivered to any backend yet: there is no {path}")
+    if not any(path.exists() for path in paths):
+        raise LocalError(f"this device has not delivered to any backend yet: there is no {paths[0]}")
+    known = dict.fromkeys(name for path in paths if path.exists() for name in _rewind_file(path, names, since_s))
+    chosen = [name for name in known if not names or name in names]
+    if not chosen:
+        known_names = ", ".join(known) or "no backend"
+        raise LocalError(f"this device delivers to {known_names}, and not to {', '.join(names)}; nothing was changed")
+    return chosen
+
+
+def _rewind_file(path: Path, names: Collection[str], since_s: float) -> list[str]:
+    """Return the display names of all backends in the file, rewound or not."""
     try:
         with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)) as db:
             db.set_busy_timeout(BUSY_MS)
@@ -158,8 +168,5 @@ def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> 
                 for address in chosen:
                     rewind(db, address, find_cursor(db, address, since_s))
     except apsw.Error as error:
-        raise StorageError(f"{path} cannot be written ({error}); nothing was changed") from error
-    if not chosen:
-        known_names = ", ".join(dict.fromkeys(map(display_name, known))) or "no backend"
-        raise LocalError(f"this device delivers to {known_names}, and not to {', '.join(names)}; nothing was changed")
-    return list(dict.fromkeys(map(display_name, chosen)))
+        raise StorageError(f"{path} cannot be written ({error}); nothing was changed in it") from error
+    return list(map(display_name, known))

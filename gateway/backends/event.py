@@ -7,15 +7,18 @@ posting, `against`, is the wristband or suspense. Summing an account over all ta
 from __future__ import annotations
 
 from base64 import b64encode
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.logs import LedgerLog
+from gateway.settlement.accounting.managed_amounts import ADJUSTMENT, BANK_PAYOUT
 from gateway.settlement.accounting.posted_amounts import LOSS, REIMBURSEMENT, AdjustmentReason, PostedAmount, posting_id
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
+from mesh.entries.manager_adjustment import decode_manager_adjustment
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY
 
@@ -27,6 +30,8 @@ _TYPES: Final = {
     CORRECTED: "reissue",
     LOSS: "loss",
     REIMBURSEMENT: "borne",
+    BANK_PAYOUT: "bank_payout",
+    ADJUSTMENT: "adjustment",
 }
 _ACCOUNTS: Final = {
     Account.CARD_LIABILITY: "card",
@@ -36,14 +41,11 @@ _ACCOUNTS: Final = {
     Account.LOSS: "loss",
     Account.MOVED: "moved",
     Account.BORNE_BY_VENUE: "borne",
-}
-_REASONS: Final = {
-    AdjustmentReason.NONE: None,
-    AdjustmentReason.ABORTED: "aborted",
-    AdjustmentReason.REVOKED: "revoked",
-    AdjustmentReason.CONTESTED: "contested",
-    AdjustmentReason.REPEATED: "repeated",
-    AdjustmentReason.UNFOUNDED: "unfounded",
+    Account.BANK_PAYOUTS: "bank",
+    Account.DONATIONS: "donations",
+    Account.PAID_BY_HAND: "paid_by_hand",
+    Account.EXPIRED: "expired",
+    Account.TRADER_CORRECTIONS: "traders",
 }
 
 
@@ -96,10 +98,15 @@ class BackendEvent:
         return {name: value for name, value in fields.items() if value is not None}
 
 
-def build_event(posted: PostedAmount, data: bytes, log: LedgerLog, venue_id: bytes) -> BackendEvent:
-    """Build the event for a posted amount. `data` is its signed entry in `log`."""
+def build_event(
+    posted: PostedAmount, data: bytes, log: LedgerLog, venue_id: bytes, names: Mapping[int, str]
+) -> BackendEvent:
+    """Build the event for a posted amount. `data` is its signed entry in `log`, and `names` are by serial."""
     entry = decode_entry(data)
-    about = None
+    about, bar = None, "" if posted.operation == LOSS else log.certificate.name
+    if posted.operation == ADJUSTMENT:
+        body = decode_manager_adjustment(entry.body)
+        bar = body.trader if posted.account is Account.TRADER_CORRECTIONS else names.get(body.serial or 0, "")
     if posted.operation == Operation.VOID:
         about = posting_id(posted.wristband, log.context.author.key_id, decode_tap(entry.body).about).hex()
     return BackendEvent(
@@ -109,13 +116,13 @@ def build_event(posted: PostedAmount, data: bytes, log: LedgerLog, venue_id: byt
         account=_ACCOUNTS[posted.account],
         against=_ACCOUNTS[posted.holder],
         amount=-posted.debit_minor if posted.account is Account.VENUE_SALES else posted.debit_minor,
-        bar="" if posted.operation == LOSS else log.certificate.name,
+        bar=bar,
         time=event_time(entry.time_ms),
         wristband=posted.wristband.hex(),
         log=log.log_id.hex(),
         seq=posted.seq,
         about=about,
-        reason=_REASONS[posted.reason],
+        reason=None if posted.reason is AdjustmentReason.NONE else posted.reason.name.lower(),
         entry=data,
         venue_id=venue_id.hex(),
     )

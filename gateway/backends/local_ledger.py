@@ -1,19 +1,21 @@
 """The ledger that a device keeps for its backends, with outboxes of changed taps and sales.
 
-Reusing the settlement service's ledger code guarantees that a backend's totals match the service's. All backends of a
-device share one file. The file is disposable: if it is lost, the logs are posted and delivered again.
+Reusing the settlement service's ledger code guarantees that a backend's totals match the service's. Backends with
+`accounts+` share one file, and the others another, because their balances and losses differ. The files are disposable:
+if one is lost, the logs are posted and delivered again.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from gateway.backends.cursors import Change
+from gateway.backends.device_names import DeviceNames
 from gateway.backends.event import build_event
 from gateway.backends.outbox import BackendOutbox, OutboxChange
 from gateway.backends.sale_event import AnyEvent
@@ -26,8 +28,10 @@ from mesh.core.certificate import VenueRoot
 from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError, StorageError
 from mesh.views.config.document import VenueConfig
+from mesh.views.wristbands.claims import signed_adjustments
 
 LOCAL_LEDGER_FILE: Final = "backends.db"
+ACCOUNTS_LEDGER_FILE: Final = "backends-accounts.db"
 NO_CURSOR: Final = -1
 
 
@@ -46,13 +50,14 @@ class OutboxPage:
 class LocalLedger(SqliteLedger):
     """A ledger that writes each tap's posted amount to an outbox. Not thread-safe."""
 
-    posts_bank_payouts = False  # Backends have no event for them, so they must not get the losses that they cause.
+    posts_bank_payouts = False  # A backend that gets no events for them must not get the losses that they cause.
 
     def __init__(self, path: Path, root: VenueRoot) -> None:
         super().__init__(path, root)
         # Commits need no fsync: entries lost in a power cut are posted again from the logs.
         self._db.execute("PRAGMA synchronous=NORMAL")
         self.outbox = BackendOutbox(self._db)
+        self._names = DeviceNames(self._rows, self._logs)
         self._accounts.on_posted = self._enqueue_changes
         self._ingest.dirty.update(self._ingest.claims)  # No rebuild queues what an earlier version only stored.
 
@@ -98,7 +103,9 @@ class LocalLedger(SqliteLedger):
         events = [
             change.event
             if isinstance(change, SaleChange)
-            else build_event(change.posted, change.entry, logs[change.posted.log], self.root.venue_id)
+            else build_event(
+                change.posted, change.entry, logs[change.posted.log], self.root.venue_id, self._names.by_serial
+            )
             for change in changes
         ]
         return OutboxPage(since, changes, events, config)
@@ -118,13 +125,43 @@ class LocalLedger(SqliteLedger):
         )
         affected.update(recomputed, self.outbox.wristbands_consuming(self._ingest.aborted_records))
         for wristband in sorted(affected):
-            self.outbox.enqueue_wristband(self.reports.card(wristband))
+            history = replace(self.reports.card(wristband), payout_entries=self._ingest.payouts.positions(wristband))
+            self.outbox.enqueue_wristband(history, self._names.by_serial)
+
+
+class AccountsLedger(LocalLedger):
+    """Also posts and queues bank payouts and adjustments."""
+
+    posts_bank_payouts = True
+
+    def __init__(self, path: Path, root: VenueRoot) -> None:
+        super().__init__(path, root)
+        self._names.update()
+        self._unnamed: dict[int, set[bytes]] = {}
+        """The adjusted wristbands to queue again once the device with this serial is known."""
+
+    def _enqueue_changes(
+        self, independent: Mapping[bytes, Sequence[Transaction]], recomputed: Collection[bytes]
+    ) -> None:
+        names = self._names.by_serial
+        for wristband in recomputed:
+            for signed in signed_adjustments(self._ingest.claims.get(wristband, ())):
+                if (serial := signed.body.serial) is not None and serial not in names:
+                    self._unnamed.setdefault(serial, set()).add(wristband)
+        if self._unnamed:
+            self._names.update()
+        named = map(self._unnamed.pop, self._unnamed.keys() & names.keys())
+        super()._enqueue_changes(independent, set(recomputed).union(*named))
+
+
+def local_ledger_files(directory: Path) -> list[Path]:
+    return [directory / LOCAL_LEDGER_FILE, directory / ACCOUNTS_LEDGER_FILE]
 
 
 def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
     """Open the ledger, recreating it if it is damaged or if its version of the rules posts taps differently."""
-    rules = _stored_rules(path, root)
-    if rules is not None and TAP_RULES_VERSION <= rules < POSTING_RULES_VERSION:
+    rules, has_accounts = _stored_rules(path, root), path.name == ACCOUNTS_LEDGER_FILE
+    if rules is not None and not has_accounts and TAP_RULES_VERSION <= rules < POSTING_RULES_VERSION:
         _adopt_current_rules(path, root)
     elif path.exists() and rules != POSTING_RULES_VERSION:
         try:
@@ -132,7 +169,7 @@ def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
                 name.unlink(missing_ok=True)
         except OSError as error:
             raise StorageError(f"{path} is damaged and cannot be deleted ({error.strerror}): move it away") from error
-    return LocalLedger(path, root)
+    return AccountsLedger(path, root) if has_accounts else LocalLedger(path, root)
 
 
 def _stored_rules(path: Path, root: VenueRoot) -> int | None:
@@ -145,7 +182,7 @@ def _stored_rules(path: Path, root: VenueRoot) -> int | None:
 
 
 def _adopt_current_rules(path: Path, root: VenueRoot) -> None:
-    """Avoid a rebuild that would change only the stock and bank payouts, which backends do not receive."""
+    """Avoid a rebuild that would change only the stock, bank payouts and adjustments, which this file ignores."""
     db = open_database(path, root.venue_id)
     try:
         with transaction(db):

@@ -6,7 +6,7 @@ only causes a full resend.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -14,6 +14,7 @@ import apsw
 
 from gateway.backends.cursors import Outbox
 from gateway.settlement.accounting.ledger import Account
+from gateway.settlement.accounting.managed_amounts import managed_amounts
 from gateway.settlement.accounting.posted_amounts import (
     LOSS,
     AdjustmentReason,
@@ -82,9 +83,9 @@ class BackendOutbox(Outbox[OutboxChange]):
             independent_amount(wristband, tx) for wristband, transactions in taps.items() for tx in transactions
         )
 
-    def enqueue_wristband(self, history: WristbandHistory) -> None:
-        """Queue every amount of a wristband whose revision has increased."""
-        amounts = list(posted_amounts(history))
+    def enqueue_wristband(self, history: WristbandHistory, named: Container[int] = ()) -> None:
+        """Queue every amount of a wristband whose revision has increased. `named` has the known devices' serials."""
+        amounts = [*managed_amounts(history, named), *posted_amounts(history)]
         if amounts and amounts[-1].operation == LOSS:
             self.loss_candidates.add(history.card)
         self._write(amounts)

@@ -19,7 +19,7 @@ import trio
 from gateway.backends.delivery import EVENTS_INITIAL, EVENTS_MAX, DeliveryPolicy
 from gateway.backends.endpoint import BackendEndpoint
 from gateway.backends.ledger_updater import LedgerUpdater, open_ledger_updater
-from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.backends.local_ledger import ACCOUNTS_LEDGER_FILE, LOCAL_LEDGER_FILE
 from gateway.backends.notices import BackendNotice, BackendUnavailable
 from gateway.backends.worker import DeliveryWorker
 from gateway.forward import LocalHead
@@ -95,8 +95,8 @@ class UpstreamManager:
         self.senders: dict[SettlementAddress, Replicator] = {}
         self.endpoints: dict[BackendAddress, BackendEndpoint] = {}
         """Empty while the local ledger is closed."""
-        self.ledger_sender: Sender | None = None
-        """Copies the device's logs into the local ledger."""
+        self._ledger_senders: dict[BackendAddress, Sender] = {}
+        """They copy the device's logs into each backend's local ledger."""
 
     @property
     def workers(self) -> list[DeliveryWorker]:
@@ -167,7 +167,7 @@ class UpstreamManager:
         return [*services, *[await self._backend_status(backend, list_dead_letters) for backend in self._backends]]
 
     async def _backend_status(self, backend: BackendAddress, list_dead_letters: bool) -> UpstreamStatus:
-        endpoint, ledger_sender = self.endpoints.get(backend), self.ledger_sender
+        endpoint, ledger_sender = self.endpoints.get(backend), self._ledger_senders.get(backend)
         if endpoint is not None and ledger_sender is not None:
             with suppress(StorageError):
                 # Unposted control entries count too: a revocation changes posted amounts.
@@ -209,34 +209,37 @@ class UpstreamManager:
         """Deliver to backends until cancelled. A storage error pauses delivery without stopping the device."""
         while True:
             try:
-                await self._run_workers()
+                async with trio.open_nursery() as nursery:
+                    for wants_accounts, file in ((False, LOCAL_LEDGER_FILE), (True, ACCOUNTS_LEDGER_FILE)):
+                        if backends := [one for one in self._backends if one.wants_accounts == wants_accounts]:
+                            nursery.start_soon(self._run_workers, file, backends)
             except* TapmeshError as errors:
                 self._ledger_error = f"the local ledger for backends failed and will be reopened: {_first_leaf(errors)}"
                 for address in self._backends:
                     self._notify(address, BackendUnavailable(self._ledger_error))
             await trio.sleep(LEDGER_REOPEN_S)
 
-    async def _run_workers(self) -> None:
+    async def _run_workers(self, file: str, backends: Sequence[BackendAddress]) -> None:
         device, yield_to_tap = self._device, self._device.precedence.yield_to_tap
-        path, in_thread = device.identity.directory / LOCAL_LEDGER_FILE, device.surroundings.in_thread
+        path, in_thread = device.identity.directory / file, device.surroundings.in_thread
         async with open_ledger_updater(path, device.root, yield_to_tap, in_thread, self.money_heads) as updater:
             logs = DeviceLogs(device)
             ledger_sender = Sender(logs, updater, device.root, Random(), lambda notice: None)
             ledger_sender.is_acknowledgement_log = logs.is_acknowledgement_log
-            self.endpoints = {address: self._create_endpoint(address, updater) for address in self._backends}
-            self.ledger_sender = ledger_sender
+            self.endpoints |= {address: self._create_endpoint(address, updater) for address in backends}
+            self._ledger_senders |= dict.fromkeys(backends, ledger_sender)
             try:
                 async with trio.open_nursery() as nursery:
                     for task in (
                         ledger_sender.run,
                         updater.verify_signatures,
-                        *(worker.run for worker in self.workers),
+                        *(worker.run for address in backends for worker in self._workers_of(address)),
                     ):
                         nursery.start_soon(task)
-                    if any(address.wants_sales for address in self._backends):
+                    if any(address.wants_sales for address in backends):
                         nursery.start_soon(updater.queue_sales)
             finally:
-                self.ledger_sender, self.endpoints = None, {}
+                self._ledger_senders, self.endpoints = {}, {}
 
     def _create_endpoint(self, address: BackendAddress, updater: LedgerUpdater) -> BackendEndpoint:
         # Selling devices keep batches small, because a tap waits while one is built. The rng is only for jitter.

@@ -9,7 +9,14 @@ from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
-from gateway.upstreams.address_parts import ENCODING_HINT, SALES_PREFIX, query_secrets, storage_key
+from gateway.upstreams.address_parts import (
+    ACCOUNTS_PREFIX,
+    ENCODING_HINT,
+    SALES_PREFIX,
+    query_secrets,
+    split_prefixes,
+    storage_key,
+)
 from gateway.upstreams.postgres import POSTGRES_PREFIXES, PostgresAddress, parse_postgres_address
 from gateway.upstreams.proxy import DEFAULT_PORTS
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress, parse_upstream
@@ -36,6 +43,7 @@ class WebAddress:
     is_tls: bool
     wants_sales: bool = False
     auth: WebhookAuth = field(default_factory=WebhookAuth)
+    wants_accounts: bool = False
 
     @property
     def endpoint(self) -> Endpoint:
@@ -62,7 +70,8 @@ class WebAddress:
 
     def __str__(self) -> str:
         """The address without its credentials and query, which may contain a secret."""
-        scheme = f"{SALES_PREFIX if self.wants_sales else ''}json+{'https' if self.is_tls else 'http'}"
+        prefixes = ACCOUNTS_PREFIX * self.wants_accounts + SALES_PREFIX * self.wants_sales
+        scheme = f"{prefixes}json+{'https' if self.is_tls else 'http'}"
         return f"{scheme}://{self.authority}{self.target.partition('?')[0]}"
 
 
@@ -101,12 +110,10 @@ def is_sales_key(key: str) -> bool:
 
 def parse_upstreams(urls: Iterable[str]) -> list[AnyAddress]:
     """Parse addresses, dropping duplicates. Raises :class:`BadUpstream` for an invalid one."""
-    texts = dict.fromkeys(urls)
-    addresses = [
-        _parse_with_sales(text) if text.startswith(SALES_PREFIX) else _parse(text)
-        for text in texts
-        if SALES_PREFIX + text not in texts  # That address receives the taps too.
-    ]
+    wanted: dict[str, set[str]] = {}
+    for prefixes, rest in map(split_prefixes, urls):
+        wanted.setdefault(rest, set()).update(prefixes)
+    addresses = [_parse_backend(prefixes, rest) if prefixes else _parse(rest) for rest, prefixes in wanted.items()]
     first_seen: dict[str, WebhookAuth] = {}
     for address in addresses:
         if isinstance(address, WebAddress) and first_seen.setdefault(address.key, address.auth) != address.auth:
@@ -117,15 +124,15 @@ def parse_upstreams(urls: Iterable[str]) -> list[AnyAddress]:
     return addresses
 
 
-def _parse_with_sales(text: str) -> BackendAddress:
-    rest = text.removeprefix(SALES_PREFIX)
+def _parse_backend(prefixes: set[str], rest: str) -> BackendAddress:
+    prefix = "".join(sorted(prefixes))
     address = _parse(rest) if rest.startswith((_JSON_PREFIX, *POSTGRES_PREFIXES)) else None
     if not isinstance(address, BackendAddress):
         raise BadUpstream(
-            f"{redact_address(text)!r} is not a backend's address: write sales+json+https://HOST/PATH or "
-            f"sales+postgresql://USER@HOST/DATABASE. A settlement service receives every sale without the prefix"
+            f"{redact_address(prefix + rest)!r} is not a backend's address: write {prefix}json+https://HOST/PATH or "
+            f"{prefix}postgresql://USER@HOST/DATABASE. A settlement service receives every sale without the prefix"
         )
-    return replace(address, wants_sales=True)
+    return replace(address, wants_sales=SALES_PREFIX in prefixes, wants_accounts=ACCOUNTS_PREFIX in prefixes)
 
 
 def _parse(text: str) -> AnyAddress:

@@ -13,7 +13,13 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from gateway.upstreams.address_parts import ENCODING_HINT, SALES_PREFIX, query_secrets, storage_key
+from gateway.upstreams.address_parts import (
+    ACCOUNTS_PREFIX,
+    ENCODING_HINT,
+    SALES_PREFIX,
+    query_secrets,
+    storage_key,
+)
 from gateway.upstreams.settlement import BadUpstream
 from mesh.redaction import redact_address
 
@@ -40,6 +46,7 @@ class PostgresAddress:
 
     conninfo: str
     wants_sales: bool = False
+    wants_accounts: bool = False
 
     @property
     def key(self) -> str:
@@ -71,7 +78,8 @@ class PostgresAddress:
         """The address without its password and query."""
         parts = _split(self.conninfo)
         user, at, hosts = parts.authority.rpartition("@")
-        scheme = f"{SALES_PREFIX if self.wants_sales else ''}postgresql"
+        prefixes = ACCOUNTS_PREFIX * self.wants_accounts + SALES_PREFIX * self.wants_sales
+        scheme = f"{prefixes}postgresql"
         return f"{scheme}://{user.partition(':')[0]}{at}{hosts}{parts.path}"
 
 

@@ -82,7 +82,7 @@ def examine(directory: Path, *, with_ledger: bool) -> Findings:
 
 def is_backend(upstream: str) -> bool:
     """Return False for the address of a settlement service."""
-    return upstream.startswith(("json+", "sales+", "postgres"))
+    return upstream.startswith(("json+", "sales+", "accounts+", "postgres"))
 
 
 def _examine_logs(state: StoredState, certificate: DeviceCertificate, findings: Findings) -> None:

@@ -331,6 +331,8 @@ class LedgerIngest:
         self.dirty.add(wristband)
 
     def _index_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
+        if claim.kind == Kind.MANAGER_ADJUSTMENT and not self._posts_payouts:
+            return
         self.claims[wristband].append(claim)
         self._abortable[claim.entry_id].add(wristband)
         for signed in signed_adjustments([claim]):

@@ -6,7 +6,7 @@ entries agree. The dependencies are:
 
 * Sale, top-up or payout: its own entry, and the wristband's entries with the same tap id or record write.
 * Void: the same, plus the voided sale and all its other voids.
-* Reimbursement, loss, or tap by a revoked device: the wristband's entire history.
+* Reimbursement, loss, bank payout, adjustment, or tap by a revoked device: the wristband's entire history.
 * For each of those entries: its aborts, and the evidence about its log's trust.
 
 A loss is an overdraft with no gap in the history. A device with partial knowledge may report a false loss, so every
@@ -20,13 +20,17 @@ from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from hashlib import sha256
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from gateway.settlement.accounting import ledger
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation
 from mesh.entries.rules import RULES_ACCOUNTS
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import ReimbursementClaim
+from mesh.views.wristbands.claims import signed_adjustments
+from mesh.views.wristbands.payouts import EntryPosition
+
+_Evidence: TypeAlias = Transaction | ReimbursementClaim | ledger.AbortRow | EntryPosition
 
 POSTING_ID_BYTES: Final = 16
 LOSS: Final = 0x100
@@ -44,6 +48,10 @@ class AdjustmentReason(IntEnum):
     CONTESTED = 3
     REPEATED = 4
     UNFOUNDED = 5
+    CANCELLED = 6
+    RETURNED = 7
+    IN_DOUBT = 8
+    LAPSED = 9
 
 
 class PostedAmount(NamedTuple):
@@ -54,7 +62,7 @@ class PostedAmount(NamedTuple):
     revision: int
     wristband: bytes
     operation: int
-    """A transaction's operation, :data:`LOSS` or :data:`REIMBURSEMENT`."""
+    """A transaction's operation, :data:`LOSS`, :data:`REIMBURSEMENT`, or one from `managed_amounts`."""
     account: ledger.Account
     holder: ledger.Account
     """The guest's side of the posting: card liability or suspense."""
@@ -77,6 +85,12 @@ class WristbandHistory:
     logs: Mapping[int, ledger.LogContext]
     aborts: ledger.AbortIndex
     rules: int
+    payout_entries: Sequence[EntryPosition] = ()
+    """Its bank payouts, with their releases and reversals."""
+
+    @property
+    def managed_entries(self) -> list[EntryPosition | ReimbursementClaim]:
+        return [*self.payout_entries, *(claim for claim in self.claims if claim.kind == Kind.MANAGER_ADJUSTMENT)]
 
 
 def posting_id(wristband: bytes, author: bytes, tap_id: bytes) -> bytes:
@@ -99,7 +113,7 @@ def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
     by_id: defaultdict[bytes, list[Transaction]] = defaultdict(list)
     for tx in history.facts:
         by_id[posting_id(history.card, tx.author, tx.tap_id)].append(tx)
-    full_revision, dependencies = _wristband_revision(history), _TapDependencies(history.facts)
+    full_revision, dependencies = wristband_revision(history), _TapDependencies(history.facts)
     for amount_id, transactions in by_id.items():
         posted = (tx for tx in transactions if _holder_account(history, tx) is not None)
         representative = next(posted, None) or min(transactions, key=lambda tx: tx.entry_id)
@@ -112,7 +126,7 @@ def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
     for claim in history.claims:
         if claim.amount_minor:  # A decision may credit nothing.
             yield _reimbursement_amount(history, claim, full_revision)
-    if history.facts and may_be_overdrawn(history.facts, history):
+    if (history.card and history.managed_entries) or (history.facts and may_be_overdrawn(history.facts, history)):
         yield _loss_amount(history, full_revision)
 
 
@@ -194,10 +208,11 @@ def _reimbursement_amount(history: WristbandHistory, claim: ReimbursementClaim, 
 
 
 def _loss_amount(history: WristbandHistory, revision: int) -> PostedAmount:
-    """Build the loss amount. It has no entry of its own, so it cites a deterministically chosen tap."""
+    """Build the loss amount. It has no entry of its own, so it cites a deterministically chosen one."""
     amount_id = sha256(b"loss" + history.card).digest()[:POSTING_ID_BYTES]
     debit_minor = 0 if history.books.has_holes else max(0, -history.books.account.balance_minor)
-    anchor = max(history.facts, key=lambda tx: tx.entry_id)
+    entries: Sequence[_Evidence] = history.facts or history.managed_entries
+    anchor = max(entries, key=lambda entry: entry.entry_id)
     position = (anchor.log, anchor.seq, anchor.entry_id)
     return PostedAmount(
         amount_id,
@@ -223,21 +238,24 @@ def _entry_revision(history: WristbandHistory, tap_id: bytes, entry: Transaction
     return 1 + _trust_revision(history, entry) + aborts
 
 
-def _trust_revision(history: WristbandHistory, entry: Transaction | ReimbursementClaim | ledger.AbortRow) -> int:
+def _trust_revision(history: WristbandHistory, entry: _Evidence) -> int:
     return history.logs[entry.log].revision(entry.seq, entry.entry_id)
 
 
-def _wristband_revision(history: WristbandHistory) -> int:
+def wristband_revision(history: WristbandHistory) -> int:
     consumed = {tx.consumed for tx in history.facts}
+    consumed.update(signed.body.subject for signed in signed_adjustments(history.claims))
     aborts = (abort for record in consumed for abort in history.aborts.of_record.get(record, ()))
     # The rules version affects only claims, and entries signed by revoked devices. Tills' claims changed in version 4.
     is_decided = any(claim.decision or history.rules >= RULES_ACCOUNTS for claim in history.claims)
+    is_decided |= bool(history.payout_entries)
     rules = history.rules if is_decided or any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
     return (
         rules
         + sum(_entry_revision(history, tx.tap_id, tx) for tx in history.facts)
         + sum(_entry_revision(history, claim.entry_id, claim) for claim in history.claims)
         + sum(1 + _trust_revision(history, abort) for abort in aborts)
+        + sum(1 + _trust_revision(history, entry) for entry in history.payout_entries)
     )
 
 

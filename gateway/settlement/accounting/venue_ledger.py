@@ -40,6 +40,7 @@ class VenueLedger:
     """
 
     posts_bank_payouts: ClassVar[bool] = True
+    """If False, the ledger ignores bank payouts and managers' adjustments."""
 
     def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
         self._rows = rows

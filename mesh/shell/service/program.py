@@ -71,7 +71,7 @@ EVERY_INTERFACE: Final = "0.0.0.0"
 UPSTREAM_HELP: Final = (
     "Forward stored entries to a settlement service, https://HOST:PORT, or to a backend of your own, "
     "json+https://HOST/PATH or postgresql://USER@HOST/DATABASE; repeatable. With the prefix sales+, a backend "
-    "receives itemised sales as well as taps."
+    "receives itemised sales as well as taps; with accounts+, bank payouts and adjustments."
 )
 ACCESS_POINT: Final = ("192.168.84.1", 80)
 """The courier page's address. It is the same in every zone, so that browsers see a single origin."""

@@ -150,6 +150,9 @@ class PayoutsView:
         """Return the sorted id prefixes of the entries that concern a wristband, valid or not."""
         return sorted(row.entry_id for row in self._by_wristband.get(card) or ())
 
+    def positions(self, card: bytes) -> list[EntryPosition]:
+        return [EntryPosition(row.log, row.seq, row.entry_id) for row in self._by_wristband.get(card) or ()]
+
     def of(self, card: bytes) -> tuple[SignedPayout, ...]:
         """Return a wristband's payouts in all states, oldest first."""
         rows = self._by_wristband.get(card)

@@ -90,7 +90,7 @@ async def test_taps_and_sales_share_a_connection_a_backlog_and_a_resend(tmp_path
         await run(1)
         assert (len(receiver.receipts), len(receiver.stored_taps), receiver.connections) == (10, 2, 1)
         assert ({type(notice) for notice in notices}, notices[-1].remaining) == ({TapsDelivered, SalesDelivered}, 0)
-        assert len(rewind_cursors(tmp_path / LOCAL_LEDGER_FILE, ())) == 1
+        assert len(rewind_cursors([tmp_path / LOCAL_LEDGER_FILE], ())) == 1
         assert await endpoint.undelivered() == 12
 
 

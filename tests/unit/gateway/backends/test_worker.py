@@ -230,7 +230,7 @@ async def test_resend_since_covers_taps_delivered_after_a_backup(tmp_path, monke
             await rig.worker.run_round()
         # The last shows that a later time does not take back an earlier resend.
         for since_s, taps in ((5000.0, 0), (4000.0, SALES - 100), (900.0, SALES), (5000.0, SALES)):
-            assert rewind_cursors(tmp_path / LOCAL_LEDGER_FILE, (), since_s) == ["shop"]
+            assert rewind_cursors([tmp_path / LOCAL_LEDGER_FILE], (), since_s) == ["shop"]
             assert await rig.worker.remaining() == taps
 
 

@@ -1,0 +1,66 @@
+"""Presents bank payouts and managers' adjustments as versioned amounts, like the taps of `posted_amounts`. No I/O.
+
+An adjustment has one amount for each account that it can change. All are posted against card liability, where they net
+to its change to the wristband. An entry that is not in effect has amounts of zero, which supersede earlier revisions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from hashlib import sha256
+from typing import Final
+
+from gateway.settlement.accounting.ledger import CLOSING_ACCOUNT, Account
+from gateway.settlement.accounting.posted_amounts import (
+    POSTING_ID_BYTES,
+    AdjustmentReason,
+    PostedAmount,
+    WristbandHistory,
+    wristband_revision,
+)
+from mesh.entries.bank_payout import PayoutMethod
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.views.wristbands.claims import signed_adjustments
+from mesh.views.wristbands.payouts import EntryPosition, PayoutState
+
+BANK_PAYOUT: Final = 0x102
+ADJUSTMENT: Final = 0x103
+_UNPAID: Final = {
+    PayoutState.CANCELLED: AdjustmentReason.CANCELLED,
+    PayoutState.RETURNED: AdjustmentReason.RETURNED,
+    PayoutState.IN_DOUBT: AdjustmentReason.IN_DOUBT,
+}
+
+
+def managed_amounts(history: WristbandHistory, named: Container[int]) -> Iterator[PostedAmount]:
+    """Yield the amounts of a wristband's payouts and adjustments. `named` has the serials of the known devices."""
+    if not history.managed_entries:
+        return
+    revision, books = wristband_revision(history), history.books
+
+    def amount(operation: int, entry: EntryPosition, account: Account, reason: AdjustmentReason) -> PostedAmount:
+        amount_id = sha256(b"managed" + entry.entry_id + bytes([account])).digest()[:POSTING_ID_BYTES]
+        posting = account, Account.CARD_LIABILITY, books.lines.get((entry.entry_id, account), 0)
+        return PostedAmount(amount_id, revision, history.card, operation, *posting, reason, *entry)
+
+    for payout in books.account.payouts:
+        account = Account.DONATIONS if payout.body.method is PayoutMethod.DONATION else Account.BANK_PAYOUTS
+        reason = _UNPAID.get(payout.state, AdjustmentReason.NONE)
+        yield amount(BANK_PAYOUT, EntryPosition(payout.log, payout.seq, payout.id), account, reason)
+    in_effect = {signed.entry_id for signed in books.account.adjustments}
+    for signed in signed_adjustments(history.claims):
+        reason = AdjustmentReason.NONE if signed.entry_id in in_effect else AdjustmentReason.LAPSED
+        for account in _accounts(signed.body):
+            posted = amount(ADJUSTMENT, EntryPosition(signed.log, signed.seq, signed.entry_id), account, reason)
+            yield posted._replace(revision=revision + (signed.body.serial in named))
+
+
+def _accounts(adjustment: ManagerAdjustment) -> list[Account]:
+    """Return the accounts that an adjustment can change, whatever else arrives."""
+    affected = {
+        Account.VENUE_SALES: adjustment.sales_minor,
+        Account.TOP_UP_CASH: adjustment.top_ups_minor,
+        Account.TRADER_CORRECTIONS: adjustment.trader_minor,
+        Account.SUSPENSE: adjustment.reason is Reason.UNTRUSTED_TAP,
+    }
+    return [*filter(affected.get, affected), CLOSING_ACCOUNT.get(adjustment.reason, Account.BORNE_BY_VENUE)]
