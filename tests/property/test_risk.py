@@ -145,7 +145,9 @@ def lose_wristband(scene):
 
 @story(3000, 950)
 def finder_uses_a_replaced_wristband(scene):
-    lose_wristband(scene).sell(scene.bar_c, 950)
+    found = lose_wristband(scene)
+    scene.bar_c.time_ms = scene.till.time_ms
+    found.sell(scene.bar_c, 950)
 
 
 @story(3000 + 1500, 0)

@@ -72,7 +72,9 @@ class ReplacedAccount:
     @property
     def undecided_minor(self) -> int:
         """The amount to hold back, beyond what payouts deduct anyway."""
-        is_closed = bool(self.account.conflicts) and is_decided(self.account)
+        confirmed = {record for signed in self.account.decisions for record in signed.body.own}
+        is_confirmed = any(one.tap is not None and one.tap.written in confirmed for one in self.purchases)
+        is_closed = bool(self.account.conflicts) and is_decided(self.account) and not is_confirmed
         deducted_minor = max(self.charged_minor, disposed_minor(self.account))
         unreviewed_minor = self.shortfall_minor - (reviewed_minor(self.account) or 0)
         return max(0, min(self.due_minor(with_purchases=not is_closed) - deducted_minor, unreviewed_minor))

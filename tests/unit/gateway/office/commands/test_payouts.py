@@ -140,6 +140,18 @@ def test_importing_a_claim_for_a_balance_that_went_to_another_warns(ended):
     assert f"already paid out for another claim, and not paid again: {ended.number}" in ended.import_rows(f"Ann,{IBAN}")
 
 
+def test_a_run_leaves_out_what_was_spent_before_a_replacement(desk):
+    event, old = desk.event, desk.event.issue(2, 20_00)
+    event.till.time_ms = event.bar.time_ms + 60_000
+    event.band.reissue(event.till, old, 20_00)
+    old.sell(event.bar, 15_00)
+    desk.receive_logs()
+    desk.import_rows(f"A Guest,{IBAN}")
+    plan = desk.json("run")
+    (held,) = plan["held_back"]
+    assert (plan["total_minor"], held["amount_minor"], held["reasons"]) == (42_00, 15_00, ["undecided_charge"])
+
+
 def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk):
     event = desk.event
     Wristband(event.venue, 2).reissue(event.till, event.band, 32_00)

@@ -5,6 +5,7 @@ import pytest
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.rules import RULES_ACCOUNTS
+from mesh.entries.wristband_record import record_hash
 from mesh.views.payable import Hold
 from mesh.views.wristbands.cases import cases_of
 from mesh.views.wristbands.charges import draft_charge, follow_decision
@@ -98,6 +99,15 @@ def test_two_offices_charge_once(amount_minor):
     scene.charge(amount_minor, by=scene.deputy)
     scene.charge(without=[scene.deputy])
     assert scene.balances() == [amount_minor - 13500, 15000 - amount_minor, 0]
+
+
+def test_crediting_a_finders_purchase_leaves_the_guests_own_to_charge():
+    scene = Scene()
+    own = frozenset(record_hash(sale.written)[:16] for sale in scene.sales[:2])
+    scene.decide(CaseAction.CREDIT, scene.reissue, own=own)
+    assert scene.offer() == (6000, 9000)
+    scene.charge()
+    assert scene.balances() == [0, 6000, 0]
 
 
 def test_a_late_purchase_reopens_the_case_for_its_own_amount():
