@@ -44,9 +44,9 @@ class Bar(Enrolled):
         self.expected: Counter[str] = Counter()
         """The expected total of each backend account."""
 
-    def open_event(self) -> None:
+    def open_event(self, **settings: Any) -> None:
         """Publish the venue configuration."""
-        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
+        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16), **settings)
 
         async def work() -> None:
             async with open_device(self.directory) as device:

@@ -38,13 +38,13 @@ class Enrolled:
         self.device: issued.EnrolledDevice = venue.device(name, *roles)
         self.directory = self.device.write_directory(directory / name.replace(" ", "-"))
 
-    def append(self, *entries: tuple[Kind, bytes]) -> None:
-        """Append entries to a new log in the money lane."""
+    def append(self, *entries: tuple[Kind, bytes], lane: Lane = Lane.MONEY) -> None:
+        """Append entries to a new log."""
 
         async def work() -> None:
             async with open_device(self.directory) as device:
                 for kind, body in entries:
-                    await device.append(Lane.MONEY, kind, body)
+                    await device.append(lane, kind, body)
 
         trio.run(work)
 

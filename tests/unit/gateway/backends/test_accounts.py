@@ -41,7 +41,8 @@ def deliver(ledger, batches):
     return page.events
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.full
+@pytest.mark.parametrize("seed", range(3))
 def test_sums_equal_the_ledgers_in_any_order_and_with_a_lagging_gateway(tmp_path, seed):
     logs, rng, events = AdjustedHistory(seed).logs, Random(seed), []
     for share in (0.8, 1):

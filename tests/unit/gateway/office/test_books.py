@@ -238,7 +238,7 @@ def desk(tmp_path, monkeypatch):
     with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
         desk = Desk(event)
         monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
-        monkeypatch.setattr("mesh.office.payouts.directory.collect_closed_devices", lambda: None)  # Slow in pytest.
+        monkeypatch.setattr("mesh.office.manager.collect_closed_devices", lambda: None)  # Slow in pytest.
         office = DirectoryOffice(desk.venue, lambda: None, desk.ledger_heads)
         monkeypatch.setattr(payouts, "connect_office", lambda *_, mdns: office)
         yield desk

@@ -26,7 +26,6 @@ UNTRACKED = {
     "office": "publishes by itself",
     "exposure": "only reads",
     "traders list": "only reads",
-    "venue backup": "only reads",
     **{f"cases {name}": "only reads" for name in ("list", "show", "history", "find", "export")},
 }
 CHANGES = [
