@@ -86,7 +86,9 @@ def forgive(
     adjustments: list[Adjustment], history: History, claims: list[Reimbursement], decisions: list[Decision]
 ) -> list[Adjustment]:
     """Remove the debits of the taps that a till or a manager has decided were not the guest's."""
-    by_case: dict[bytes, set[Any]] = {one.consumed: set(one.seen) - {one.consumed, *one.own} for one in decisions}
+    by_case: dict[bytes, set[Any]] = {
+        one.consumed: set(one.seen) - {one.consumed, *one.own} if one.kept else set() for one in decisions
+    }
     all_gaps = any(sha256(case).digest()[:16] in records for case, records in by_case.items())
     for claim in claims:
         if steps := history.disputed_by_till(claim):

@@ -77,7 +77,7 @@ def test_devices_and_the_night_report_agree_with_the_audit(seed):
     assert sum(report.money_places().values()) == sum(report.money_sources().values())
 
 
-@pytest.mark.parametrize("seed", seed_sweep(range(100), quick=2, in_ci=3))
+@pytest.mark.parametrize("seed", seed_sweep(range(100), quick=2, in_ci=2, keep=[48]))
 def test_adjustments_are_posted_alike_in_any_order(new_ledger, seed):
     history = AdjustedHistory(seed)
     arrived = history.deliveries()
