@@ -69,7 +69,7 @@ def find_missing_on_wristbands(
 ) -> defaultdict[int | None, MissingMoney]:
     """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
-    for gap in _proven_gaps(holdings.views, reader.source, sorted(cards)):
+    for gap in _proven_gaps(holdings.views, reader.source, sorted(cards)[: holdings.views.closes.gaps_max]):
         found, (is_single, debits_minor, credits_minor) = missing[gap.witness.writers[0].serial], _amounts(gap)
         if (tap := gap.witness.tap) is not None:
             found.witnesses.append((reader.log_ids[tap.log], tap.seq))

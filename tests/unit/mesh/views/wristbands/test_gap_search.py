@@ -145,3 +145,6 @@ def test_totals_include_more_than_a_thousand_wristbands(scene):
     replica, cards = scene.replica(), [band.card for band in bands]
     (found,) = find_missing_on_wristbands(replica, TapReader(replica), cards).values()
     assert found.shared_debits_minor == scene.missing_minor == 1001
+    replica.views.closes.gaps_max = 1000  # An earlier release's archive must keep its figures.
+    (archived,) = find_missing_on_wristbands(replica, TapReader(replica), cards).values()
+    assert archived.shared_debits_minor == 1000
