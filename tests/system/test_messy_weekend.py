@@ -1,0 +1,273 @@
+"""Two nights of ordinary mishaps with the real programs. The test keeps its own books, and the event must close."""
+
+import json
+import shutil
+import subprocess
+from collections import Counter
+from functools import partial
+
+import pytest
+import trio
+
+from mesh.shell.service.night import open_holdings
+from mesh.views.wristbands.number import find_wristband
+from tests.support.couriers.site import Phone, Place
+from tests.support.night.commands import night
+from tests.support.office import running_office
+from tests.support.processes.commands import GATEWAY, TAPMESH
+from tests.support.processes.deployment import (
+    HOST,
+    LOCAL_OPTIONS,
+    Reader,
+    create_office,
+    enrol,
+    ledger_report,
+    load_bootstrap_bundle,
+    peer_option,
+    stop,
+)
+from tests.support.processes.payouts import DEBTOR, PageVisitor, audit, execute, start_guest_page
+from tests.support.processes.programs import Program, eventually, free_tcp_ports, run, run_ok, unwrap
+from tests.support.processes.readers import clone
+
+ACCOUNTS = {
+    "ann": "DE89370400440532013000",
+    "bob": "FR1420041010050500013M02606",
+    "cem": "AT611904300234573201",
+    "deb": "NL91ABNA0417164300",
+    "eve": "BE68539007547034",
+}
+SMALL_CHIPS = {"ann", "deb"}
+SERVE_PHONES = f"--phones={HOST}:0"
+
+
+def euros(cents):
+    return f"{cents / 100:.2f}"
+
+
+def balance_at(directory, number):
+    with open_holdings(directory) as holdings:
+        cards = holdings.views.cards
+        return cards.account(find_wristband(number, cards.cards())).balance_minor
+
+
+def knows_a_revocation(directory):
+    with open_holdings(directory) as holdings:
+        return bool(holdings.views.trust.revocations)
+
+
+class Weekend:
+    """One laptop has the office, the gateway and the ledger. Only a courier's phone reaches the field.
+
+    `guests` has what each guest is really owed, and `bars` what each has sold less the cash that it took, in cents.
+    """
+
+    def __init__(self, directory, stack):
+        self.directory, self.stack, self.phone = directory, stack, Phone()
+        self.guests, self.bars, self.numbers, self.paid_in = Counter(), Counter(), {}, 0
+        self.office = create_office(directory / "event", "--zone", "field")
+        self.gate = self.ledger = enrol(self.office, "Laptop", "gateway", "settlement")
+        self.till, self.booth = (
+            Reader(enrol(self.office, name, "reader", "till"), stack) for name in ("Till", "Booth")
+        )
+        self.field, self.cart = (Reader(enrol(self.office, name, "reader"), stack) for name in ("Field", "Cart"))
+        self.traders = {"Booth": self.booth, "Field": self.field, "Cart": self.cart}
+        self.readers = [self.till, *self.traders.values()]
+        for name in self.traders:
+            run_ok(TAPMESH, "traders", "assign", name, name, "--venue", self.office, "--no-mdns")
+        load_bootstrap_bundle(self.office, self.gate, *(reader.directory for reader in self.readers))
+        self.start_laptop()
+
+    def start_laptop(self):
+        (self.ledger_port,) = free_tcp_ports(1)
+        options = *LOCAL_OPTIONS, "--zone=north", SERVE_PHONES, f"--ledger-listen={HOST}:{self.ledger_port}"
+        self.laptop = self.stack.enter_context(Program(GATEWAY, "run", "--dir", self.gate, *options))
+        self.network = "--no-mdns", "--interface", HOST, peer_option(self.laptop)
+
+    def at_office(self, *words):
+        return run_ok(TAPMESH, *words, "--venue", self.office, *self.network)
+
+    def carry_until(self, condition):
+        gate, field = (Place(program.first("phones")["port"]) for program in (self.laptop, self.field.program))
+
+        def walk():
+            trio.run(self.phone.visit, gate, field, gate)
+            return condition()
+
+        eventually(walk)
+
+    def is_complete(self, number):
+        report = night(self.gate)
+        return (report["night"], report["is_complete"]) == (number, True)
+
+    def tap(self, reader, order, guest):
+        reader.present(guest, "--chip", "ntag213" if guest in SMALL_CHIPS else "ntag424")
+        outcome = reader.request(order, "green", "red")
+        reader.remove_wristband()
+        assert outcome["event"] == "green", outcome
+        return outcome.get("wristband")
+
+    def take_cash(self, till, guest, cents):
+        self.guests[guest] += cents
+        self.bars[till] -= cents
+        self.paid_in += cents
+
+    def top_up(self, till, guest, cents):
+        self.numbers[guest] = self.tap(till, f"topup {euros(cents)}", guest)
+        self.take_cash(till, guest, cents)
+
+    def sell(self, bar, guest, cents):
+        self.tap(bar, f"sale {euros(cents)}", guest)
+        self.guests[guest] -= cents
+        self.bars[bar] += cents
+
+    def claim(self, *guests):
+        rows = (f"{self.numbers[guest]},{guest.title()} Guest,{ACCOUNTS[guest]}" for guest in guests)
+        (self.directory / "claims.csv").write_text("\n".join(["wristband,name,iban", *rows]), "utf-8")
+        run_ok(TAPMESH, "payouts", "import", self.directory / "claims.csv", "--venue", self.office)
+
+    def sign_run(self):
+        plan = json.loads(self.at_office("payouts", "run", "--sign", "--json"))
+        assert not plan["held_back"]
+        return plan["run"]
+
+    def export(self, *words):
+        ledger = f"--ledger=https://{HOST}:{self.ledger_port}"
+        options = *DEBTOR, "--out", self.directory / "bank", "--venue", self.office, *self.network
+        return run(TAPMESH, "payouts", "export", *words, ledger, *options)
+
+    def summary(self):
+        return json.loads(run_ok(TAPMESH, "settlement", "summary", "--dir", self.ledger, "--json"))
+
+
+def first_night(event):
+    """A clone, a wristband that is replaced before its purchase has arrived, and a torn top-up."""
+    till, field = event.till, event.field
+    for reader in (till, event.booth, event.cart):
+        reader.start("--zone=north", peer_option(event.laptop))
+    field.start("--zone=field", SERVE_PHONES)
+    for guest in ACCOUNTS:
+        event.top_up(till, guest, 50_00)
+
+    clone(event.directory / "cem", event.directory / "thief")
+    event.sell(till, "cem", 6_00)
+    event.sell(field, "thief", 9_00)
+
+    event.sell(field, "bob", 12_00)
+    (event.directory / "bob").unlink()
+    event.numbers["lost"] = event.numbers["bob"]
+    event.numbers["bob"] = event.tap(till, f"reissue {event.numbers['lost']}", "bob")
+
+    till.present("deb", "--tear-after", "24")
+    till.program.type("topup 20.00")
+    while till.program.until("amber")["notice"] != "hold_again":
+        pass
+    till.request("cancel")
+    till.request("kept")
+    event.take_cash(till, "deb", 20_00)
+    event.sell(event.cart, "deb", 5_00)
+    eventually(lambda: balance_at(till.directory, event.numbers["deb"]) == event.guests["deb"])
+
+    for reader in event.readers:
+        reader.request("close", "closed")
+    event.carry_until(partial(event.is_complete, 1))
+
+
+def second_night(event):
+    """The booth dies before it syncs. The cart is mislaid, revoked, and found."""
+    till, booth, field, cart = event.readers
+    for reader in (booth, cart):
+        stop(reader.program)
+        reader.start("--zone=north")
+    for reader in event.readers:
+        reader.request("open", "opened")
+    event.top_up(booth, "ann", 30_00)
+    event.sell(booth, "eve", 8_00)
+    booth.program.kill()
+    shutil.rmtree(booth.directory)
+
+    event.sell(cart, "deb", 7_00)
+    cart.program.kill()
+    revoke = partial(run_ok, TAPMESH, "venue", "revoke", "Cart", "--yes", "--venue", event.office)
+    event.at_office("venue", "publish")
+    revoke()
+    event.at_office("venue", "publish")
+    event.carry_until(lambda: knows_a_revocation(field.directory))
+    event.sell(field, "ann", 4_00)
+    event.sell(till, "eve", 1_00)
+    event.sell(till, "bob", 3_00)
+    for reader in (till, field):
+        reader.request("close", "closed")
+    event.carry_until(lambda: {"Till", "Field"} <= complete_bars(event.gate, 2))
+
+    run_ok(TAPMESH, "device", "load", cart.directory, "--dir", event.office)
+    revoke("--cut", "held")
+    run_ok(TAPMESH, "venue", "found", "Cart", "--venue", event.office)
+    assert "Signed 2 adjustments" in event.at_office("night", "write-off", "Booth")
+    event.at_office("cases", "resolve", event.numbers["cem"], "credit", "--keep", "Till")
+    event.at_office("cases", "resolve", event.numbers["lost"], "charge")
+    event.at_office("night", "end-event")
+    eventually(partial(event.is_complete, 2))
+    for reader in (till, field):
+        stop(reader.program)
+
+
+def complete_bars(directory, number):
+    report = night(directory)
+    return {bar["name"] for bar in report["devices"] if bar["is_complete"] and report["night"] == number}
+
+
+def check_figures(event, balances):
+    """The ledger, the night report, the office and the guest page all show the test's own figures."""
+    owed = sum(balances.values())
+    assert event.summary()["owed_minor"] == night(event.gate)["money"]["on_wristbands_minor"] == owed
+    with running_office(event.office) as browser, start_guest_page(event):
+        assert f"Owed to guests {euros(owed)}" in browser.get("/summary").text
+        assert f"Owed to guests EUR {euros(owed)}" in browser.get("/payouts").text
+        assert not owed or f"Owed to guests (on wristbands) {euros(owed)}" in browser.get("/closing").text
+        assert "no taps that have not been posted" in browser.get("/adjustments").text
+        for guest, cents in balances.items():
+            assert f"Balance EUR {euros(cents)}" in browser.get(f"/wristbands?number={event.numbers[guest]}").text
+            assert f"{event.numbers[guest]} {euros(cents)} EUR" in PageVisitor(event, event.numbers[guest]).sign_in().text
+
+
+def replace_laptop(event, backup):
+    event.laptop.kill()
+    home = event.directory / "new laptop"
+    home.mkdir()
+    subprocess.run(["tar", "-xzf", backup], cwd=home, check=True)
+    event.office, event.gate, event.ledger = home / "event", home / "ledger", home / "ledger"
+    event.start_laptop()
+    event.at_office("venue", "publish")
+
+
+@pytest.mark.full
+def test_books_close_after_a_messy_weekend(tmp_path, stack):
+    event, backup = Weekend(tmp_path, stack), tmp_path / "backup.tar.gz"
+    first_night(event)
+    second_night(event)
+    stolen = -event.guests.pop("thief")
+    check_figures(event, event.guests)
+
+    event.claim("ann", "bob")
+    run_ok(TAPMESH, "venue", "backup", backup, "--venue", event.office, "--ledger-dir", event.ledger)
+    first = event.sign_run()
+    assert event.export(first).returncode == 0
+    replace_laptop(event, backup)
+    event.claim("cem", "deb", "eve")
+    refused = event.export(second := event.sign_run())
+    assert refused.returncode == 2 and "--earlier-runs" in unwrap(refused.stderr)
+    run_ok(TAPMESH, "device", "load", *tmp_path.glob("bank/*.entries"), "--dir", event.office)
+    exported = event.export(second, "--earlier-runs", first)
+    assert exported.returncode == 0, exported.stderr
+
+    assert sorted(execute(tmp_path / "bank").values()) == sorted((ACCOUNTS[one], event.guests[one]) for one in ACCOUNTS)
+    statements = json.loads(event.at_office("traders", "statement", "--out", tmp_path / "statements", "--json"))
+    assert {one["trader"]: (one["due_minor"], one["provisional"]) for one in statements["statements"]} == {
+        name: (event.bars[bar], False) for name, bar in event.traders.items()
+    }
+    summary, audited = event.summary(), audit(event)
+    assert (summary["paid_in_minor"], summary["lost_minor"], summary["difference_minor"]) == (event.paid_in, stolen, 0)
+    assert ledger_report(event.ledger)["accounts"]["suspense"] == audited["accounts"].get("suspense", 0) == 0
+    assert not any(audited["balances"].values())
+    check_figures(event, dict.fromkeys(ACCOUNTS, 0))
