@@ -228,7 +228,9 @@ def check_figures(event, balances):
         assert "no taps that have not been posted" in browser.get("/adjustments").text
         for guest, cents in balances.items():
             assert f"Balance EUR {euros(cents)}" in browser.get(f"/wristbands?number={event.numbers[guest]}").text
-            assert f"{event.numbers[guest]} {euros(cents)} EUR" in PageVisitor(event, event.numbers[guest]).sign_in().text
+            assert (
+                f"{event.numbers[guest]} {euros(cents)} EUR" in PageVisitor(event, event.numbers[guest]).sign_in().text
+            )
 
 
 def replace_laptop(event, backup):

@@ -1,32 +1,17 @@
 """Bank payouts after two nights with a clone, a lost wristband and a late bar, with the real programs."""
 
-import csv
 import json
 import shutil
-import subprocess
-import sys
-from contextlib import closing
-from decimal import Decimal
 from functools import partial
-from http.client import HTTPConnection
-from types import SimpleNamespace
-from xml.etree import ElementTree as ET
 
 import pytest
 
-from gateway.guest_page.settings import read_page_settings
 from mesh.bench.festival.payouts import measure_payouts
-from mesh.core.access_code import access_code
 from mesh.shell.service.night import open_holdings
-from mesh.views.wristbands.number import find_wristband
-from tests.support.bank_files import pain001_schema
-from tests.support.deadline import DEADLINE_S
-from tests.support.guest_page import Guest, Html
 from tests.support.night.commands import night
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import (
     HOST,
-    LISTEN,
     Reader,
     create_office,
     enrol,
@@ -37,35 +22,13 @@ from tests.support.processes.deployment import (
     start_settlement,
     stop,
 )
-from tests.support.processes.programs import Program, eventually, run, run_ok, unwrap
+from tests.support.processes.payouts import DEBTOR, PageVisitor, audit, execute, start_guest_page
+from tests.support.processes.programs import eventually, run, run_ok, unwrap
 from tests.support.processes.readers import clone
-from tests.support.settlement.auditor import PROGRAM
 
 PAYOUTS = TAPMESH, "payouts"
 ANN, BOB, BOB_CLOSED = "DE89370400440532013000", "FR1420041010050500013M02606", "NL91ABNA0417164300"
 CEM, DEB = "AT611904300234573201", "000123456789"
-DEBTOR = ("--name", "Riverside e.V.", "--iban", "DE02120300000000202051")
-
-
-class PageVisitor(Guest):
-    """Fills in the forms of the running guest page."""
-
-    def __init__(self, festival, number):
-        with open_holdings(festival.gate) as holdings:
-            card = find_wristband(number, holdings.views.cards.cards())
-        code = access_code(read_page_settings(festival.page_settings).access_key, card)
-        super().__init__(SimpleNamespace(credentials=lambda band: {"number": number, "code": code}))
-        self._port = festival.page_port
-
-    def request(self, method, path="/", body=b""):
-        with closing(HTTPConnection(HOST, self._port, timeout=DEADLINE_S)) as connection:
-            connection.request(method, path, body, self.headers)
-            response = connection.getresponse()
-            self.page = Html(SimpleNamespace(status=response.status, body=response.read()))
-        return self.page
-
-    def sees(self, text):
-        eventually(lambda: text in self.sign_in().text)
 
 
 class Festival:
@@ -80,10 +43,7 @@ class Festival:
         self.peer = peer_option(stack.enter_context(start_gateway(self.gate, port_of(service))))
 
     def open_page(self, stack):
-        self.page_settings = self.directory / "page.json"
-        run_ok(TAPMESH, "guest-page", "settings", "--venue", self.office, "--out", self.page_settings)
-        paths = "--settings", self.page_settings, "--ledger", self.ledger, "--dir", self.directory / "page"
-        self.page_port = port_of(stack.enter_context(Program(TAPMESH, "guest-page", "run", *paths, *LISTEN, "--json")))
+        stack.enter_context(start_guest_page(self))
         run_ok(TAPMESH, "venue", "edit", "--guest-page", f"http://{HOST}:{self.page_port}/", "--venue", self.office)
 
     def options(self):
@@ -144,22 +104,6 @@ def trade(festival):
     return numbers
 
 
-def execute(directory):
-    """Read files as a bank does. Return the account and the cents by payment id."""
-    transfers = {}
-    for path in directory.glob("*.xml"):
-        pain001_schema().validate(path)
-        for line in ET.parse(path).iterfind(".//{*}CdtTrfTxInf"):
-            payment_id, account, amount = (
-                line.findtext(f".//{{*}}{tag}") for tag in ("EndToEndId", "IBAN", "InstdAmt")
-            )
-            transfers[payment_id] = account, int(Decimal(amount) * 100)
-    for path in directory.glob("*.csv"):
-        for row in csv.DictReader(path.read_text("utf-8-sig").splitlines()):
-            transfers[row["payment_id"].lstrip("'")] = row["account"].lstrip("'"), int(Decimal(row["amount"]) * 100)
-    return transfers
-
-
 def knows_payouts(directory):
     with open_holdings(directory) as holdings:
         return holdings.views.cards.payouts.wristbands()
@@ -172,15 +116,6 @@ def contents(directory):
 def restore(festival, backup):
     shutil.rmtree(festival.office)
     shutil.copytree(backup, festival.office)
-
-
-def audit(festival):
-    with open_holdings(festival.gate) as holdings:
-        batches = [one for log_id in holdings.geneses for one in holdings.batches(log_id, 0, holdings.held_seq(log_id))]
-    entries = festival.directory / "entries.hex"
-    entries.write_text("".join(f"{entry.hex()}\n" for batch in batches for entry in batch.entries), "ascii")
-    command = [sys.executable, PROGRAM, festival.gate / "root.pem", entries]
-    return json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
 
 
 @pytest.mark.full

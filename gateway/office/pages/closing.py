@@ -10,6 +10,7 @@ from typing import Final
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
 from gateway.office.text.adjustments import plan_notes, plan_tables, signed_text
+from mesh.core.certificate import DeviceCertificate
 from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
 from mesh.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
@@ -19,7 +20,7 @@ from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.manager import as_manager
 from mesh.office.sign_off import end_event, resume_event
 from mesh.shell.archive.archive import missing_lines
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.service.night import open_holdings
 from mesh.shell.service.night_archive import archive_night, archived_figures
 from mesh.shell.service.notice_text import unix_ms
@@ -76,11 +77,11 @@ def decide(form: Submission) -> Done:
         raise LocalError("choose a decision. Nothing was changed")
     sign_off_type, outcome = _DECISIONS[form.text("decision")]
     outcome = outcome.format(night)
-    devices = [one for one in open_authority(form.venue / AUTHORITY_DIRECTORY).issued() if str(one.serial) in serials]
+    devices = [one for one in _known_devices(form.venue) if str(one.serial) in serials]
 
     def review(holdings: Holdings, plan: AdjustmentPlan) -> None:
         bars = [bar for bar in night_report(holdings, unix_ms(), night=night).devices if bar.serial in serials]
-        if not (bars and devices):
+        if not bars:
             raise LocalError("select at least one bar. Nothing was changed")
         facts = {"bars": bars, "outcome": outcome, "decision": form.text("decision"), "reason": reason}
         form.confirm("sign_off_preview.html", button="Confirm", tables=list(plan_tables(plan)), **facts)
@@ -88,6 +89,11 @@ def decide(form: Submission) -> Done:
     results, plan = sign_off_and_post(form.venue, devices, sign_off_type, night, reason, review)
     names, posted = ", ".join(result.device.name for result in results), [signed_text(plan)] if plan.adjustments else []
     return Done(f"{outcome.capitalize()}: {names}.", *posted, *plan_notes(plan))
+
+
+def _known_devices(venue: Path) -> list[DeviceCertificate]:
+    with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        return list(holdings.views.devices.all())
 
 
 @routes.action("/closing/archive", "Archiving the night")
