@@ -26,6 +26,7 @@ from mesh.entries.card_refund import CardRefund, RefundState
 from mesh.entries.case_decision import CaseAction, CaseDecision
 from mesh.entries.confirmation import encode_confirmation
 from mesh.entries.device_return import DeviceReturn
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reissue_override import ReissueOverride
 from mesh.entries.sighting import encode_sighting
@@ -200,6 +201,16 @@ def sightings():
     return [as_history(clone_case.VENUE, [*scene.logs, control])]
 
 
+def manager_adjustments():
+    scene = PayoutScene()
+    for one in (
+        ManagerAdjustment(reason=Reason.PAID_BY_HAND, subject=bytes(16), card=scene.guest.card, wristband_minor=-100),
+        ManagerAdjustment(reason=Reason.CORRECTION, subject=bytes(16), trader="Marie", trader_minor=500),
+    ):
+        scene.office.append(Kind.MANAGER_ADJUSTMENT, one.encode())
+    return [as_history(clone_case.VENUE, scene.logs)]
+
+
 def device_returns():
     office = checkpoints.office_log([VENUE.revocation(BARS[1])])
     office.append(Kind.DEVICE_RETURN, DeviceReturn(BARS[1].certificate.serial, 1, True).encode())
@@ -234,6 +245,7 @@ SOURCES = (
     chip_keys,
     device_returns,
     sightings,
+    manager_adjustments,
     bank_payouts,
     traders,
     adjusted_statements,

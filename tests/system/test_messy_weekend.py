@@ -220,7 +220,9 @@ def complete_bars(directory, number):
 def check_figures(event, balances):
     """The ledger, the night report, the office and the guest page all show the test's own figures."""
     owed = sum(balances.values())
-    assert event.summary()["owed_minor"] == night(event.gate)["money"]["on_wristbands_minor"] == owed
+    summary = event.summary()
+    assert not summary["has_unattributed"]
+    assert summary["owed_to_guests_minor"] == night(event.gate)["money"]["on_wristbands_minor"] == owed
     with running_office(event.office) as browser, start_guest_page(event):
         assert f"Owed to guests {euros(owed)}" in browser.get("/summary").text
         assert f"Owed to guests EUR {euros(owed)}" in browser.get("/payouts").text
