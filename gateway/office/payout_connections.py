@@ -14,7 +14,7 @@ from gateway.upstreams.discovery import discover_ledgers
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.payouts.directory import DirectoryOffice, LedgerOrigin
 from mesh.office.payouts.procedure import Heads
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.state import load_office
@@ -31,21 +31,21 @@ def connect_office(
 ) -> DirectoryOffice:
     """`sync_with` syncs, given the ledger's address. Without `ledger`, an export finds it as a gateway does."""
     given = parse_upstream(ledger) if ledger else None
-    epoch: bytes | None = None
+    origin = LedgerOrigin()
 
     def sync() -> None:
         collect_closed_devices()
         sync_with(ledger)
 
     def ledger_heads() -> Heads:
-        nonlocal ledger, epoch
+        nonlocal ledger, origin
         address = given or trio.run(partial(find_ledger, venue, interface, mdns=mdns))
         ledger = str(address)  # The next sync then needs no gateway.
-        response = trio.run(_fetch_manager_heads, venue, address)
-        epoch = response.epoch
+        response, is_original = trio.run(_fetch_manager_heads, venue, address)
+        origin = LedgerOrigin(response.epoch, is_original)
         return {log.log_id: log.heads for log in response.logs}
 
-    return DirectoryOffice(venue, sync, ledger_heads, lambda: epoch)
+    return DirectoryOffice(venue, sync, ledger_heads, lambda: origin)
 
 
 async def find_ledger(venue: Path, interface: str | None, *, mdns: bool) -> SettlementAddress:
@@ -74,11 +74,12 @@ async def find_ledger(venue: Path, interface: str | None, *, mdns: bool) -> Sett
     return found[0]
 
 
-async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> HeadsResponse:
+async def _fetch_manager_heads(venue: Path, address: SettlementAddress) -> tuple[HeadsResponse, bool]:
+    """Also return whether the ledger is known not to be a copy."""
     revoked = {statement.serial for statement in open_authority(venue / AUTHORITY_DIRECTORY).revocations()}
     client = SettlementClient(load_identity(venue / MANAGER_DIRECTORY), address, is_revoked=revoked.__contains__)
     try:
-        return await client.manager_heads()
+        return await client.manager_heads(), (await client.report("/v1/status")).get("is_original") is True
     except PeerError as error:
         raise PayoutRefused(
             f"the ledger at {address} could not be asked whether another office has paid ({error}). No file was "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager, nullcontext
+from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +19,7 @@ from gateway.settlement.storage.fiscal_connection import FileFiscalConnection
 from gateway.settlement.storage.schema import create_missing_tables
 from gateway.settlement.storage.store import ActiveLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.shell.identity.restore_detection import birth_time
 from mesh.shell.monitoring.monitor import Monitor
 
 MIGRATED_FILE: Final = f"{DATABASE_FILE}.migrated"
@@ -82,7 +83,15 @@ class FileStore:
         def open_ledger() -> SqliteLedger:
             if (warning := self.warning()) is not None:
                 report(warning)
-            return SqliteLedger(self.path, self.root, new_epoch=new_epoch or warning is not None, progress=report)
+            is_new = not self.exists()
+            ledger = SqliteLedger(self.path, self.root, new_epoch=new_epoch or warning is not None, progress=report)
+            # A copy of the file has another birth time, and a backup another epoch.
+            marker = self.directory / f"original-{birth_time(self.path)}-{ledger.epoch.hex()}"
+            if is_new:
+                with suppress(OSError):
+                    marker.touch(0o600)
+            ledger.is_original = marker.exists()
+            return ledger
 
         with closing(await trio.to_thread.run_sync(open_ledger)) as ledger:
             contacts = ContactLog(self.contacts())

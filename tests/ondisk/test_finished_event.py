@@ -63,14 +63,14 @@ def test_restored_office_exports_the_same_files_and_pays_only_the_late_claim(eve
     event.open()
     event.publish("venue", "publish")
     (run,) = json.loads(event.office("payouts", "list", "--json"))["runs"]
-    event.export("again", run["run"], "--earlier-runs", run["run"])
+    event.export("again", run["run"])
     next(tmp_path.glob("again/*.entries")).unlink()
     assert contents(tmp_path / "again") == contents(tmp_path / "bank")
     (one,) = json.loads(event.publish("traders", "statement", "--out", tmp_path / "again", "--json"))["statements"]
     assert (one["number"], one["is_new"], one["due_minor"]) == (1, False, DUE_TO_TRADER)
 
     event.publish("payouts", "run", "--sign")
-    event.export("late")
+    event.export("late", "--earlier-runs", run["run"])
     (file,) = (path for path in (tmp_path / "late").iterdir() if path.suffix != ".entries")
     (transfer,) = ET.parse(file).iterfind(".//{*}CdtTrfTxInf")
     assert [transfer.findtext(f".//{{*}}{tag}") for tag in ("IBAN", "InstdAmt")] == ["AT611904300234573201", "17.00"]

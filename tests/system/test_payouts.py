@@ -141,16 +141,7 @@ def test_every_guest_is_paid_once_and_the_files_agree_with_the_summary_and_the_a
     assert [(one["wristband"], one["reasons"]) for one in first["held_back"]] == [(numbers["cem"], ["blocked"])]
     restore(festival, backup)
     export = partial(festival.export, first["run"])
-    without_claims = run(
-        *PAYOUTS,
-        "export",
-        festival.ledger_option,
-        *DEBTOR,
-        "--earlier-runs=none",
-        "--out",
-        tmp_path,
-        *festival.options(),
-    )
+    without_claims = run(*PAYOUTS, "export", festival.ledger_option, *DEBTOR, "--out", tmp_path, *festival.options())
     assert without_claims.returncode == 2 and "lacks the bank details" in unwrap(without_claims.stderr)
     festival.import_claims(*rows)
     assert not export("bank")["is_repeat"]
@@ -166,9 +157,7 @@ def test_every_guest_is_paid_once_and_the_files_agree_with_the_summary_and_the_a
     restore(festival, backup)
     festival.at_office("venue", "publish")
     festival.import_claims(*rows)
-    assert export("again", "--earlier-runs=none")["is_repeat"] and contents(tmp_path / "again") == contents(
-        tmp_path / "bank"
-    )
+    assert export("again")["is_repeat"] and contents(tmp_path / "again") == contents(tmp_path / "bank")
     festival.bar.start(festival.peer)
     eventually(lambda: {device["state"] for device in night(festival.gate)["devices"]} == {"closed"})
     festival.wait_until_complete()

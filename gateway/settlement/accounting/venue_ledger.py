@@ -47,6 +47,8 @@ class VenueLedger:
         self.root = root
         self.epoch = rows.epoch
         """A random 16-byte id that changes when the ledger is restored."""
+        self.is_original = False
+        """True if its store is known not to be a copy, so that it has everything that it ever acknowledged."""
         self._logs = LedgerLogs(rows, root)
         self._checks = OnlineCheckTable(rows, self._logs)
         self.replica = LedgerReplica(rows, self._logs, self._checks)

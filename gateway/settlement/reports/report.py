@@ -175,7 +175,8 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
 def status_report(ledger: VenueLedger, name: str) -> dict[str, object]:
     """Return the service's name, epoch, newest supported rules version and counts."""
     counts = ledger_counts(ledger.totals(scan=False))
-    return {"service": name, "epoch": ledger.epoch.hex(), "rules": RULES_LATEST, **counts}
+    origin = {"epoch": ledger.epoch.hex(), "is_original": ledger.is_original}
+    return {"service": name, **origin, "rules": RULES_LATEST, **counts}
 
 
 def ledger_counts(totals: LedgerTotals) -> dict[str, int]:

@@ -11,8 +11,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
 from mesh.core.entry import NO_PREV
+from mesh.core.kinds import Role
 from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.office.manager import append_entries, as_manager, manager_holdings
@@ -31,6 +33,11 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 
 
+class LedgerOrigin(NamedTuple):
+    epoch: bytes | None = None
+    is_original: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class DirectoryOffice:
     """The caller supplies the connections. All methods block, and must be called outside trio."""
@@ -38,8 +45,8 @@ class DirectoryOffice:
     venue: Path
     sync: Callable[[], None]
     ledger_heads: Callable[[], Heads]
-    ledger_epoch: Callable[[], bytes | None] = lambda: None
-    """The epoch of the ledger that gave the latest heads."""
+    ledger_origin: Callable[[], LedgerOrigin] = LedgerOrigin
+    """Describes the ledger that gave the latest heads."""
 
     def create_run(
         self,
@@ -80,11 +87,16 @@ class DirectoryOffice:
         return result, _write_bank_files(directory, result)
 
     def _check_after_restore(self, views: DeviceViews, run: Run, stated: str | None) -> None:
-        """Ask for the earlier runs once for each copy of the office and epoch of the ledger, except the originals."""
-        key_file, epoch = self.venue / AUTHORITY_DIRECTORY / ROOT_KEY_FILE, self.ledger_epoch()
+        """Ask for the earlier runs, once for each copy of the office and epoch of the ledger.
+
+        The event's only ledger vouches for a restored office if it is the original. Repeating an export pays no more.
+        """
+        key_file, (epoch, is_original) = self.venue / AUTHORITY_DIRECTORY / ROOT_KEY_FILE, self.ledger_origin()
         has_new_ledger = epoch is not None and bool(views.receipts.known_epochs() - {epoch})
+        has_witness = is_original and sum(Role.SETTLEMENT in one.roles for one in views.devices.all()) == 1
+        may_lack_runs = has_new_ledger or (was_copied(key_file) and not has_witness)
         checked = self.venue / f"runs-checked-{birth_time(key_file)}-{(epoch or b'').hex()}"
-        if stated or ((was_copied(key_file) or has_new_ledger) and not checked.exists()):
+        if stated or (may_lack_runs and not run.releases and not checked.exists()):
             check_earlier_runs(views, run, stated)
             if not checked.exists():
                 write_new_file(checked, b"")

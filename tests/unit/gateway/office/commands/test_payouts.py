@@ -13,7 +13,7 @@ from gateway.office.commands import payouts as cli
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
 from mesh.entries.bank_payout import ReversalReason
-from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.payouts.directory import DirectoryOffice, LedgerOrigin
 from mesh.office.registry_recovery import confirm_moved
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband
@@ -40,7 +40,9 @@ def desk(tmp_path, new_office, monkeypatch):
         monkeypatch.setattr(
             cli,
             "connect_office",
-            lambda venue, *_, mdns: DirectoryOffice(venue, lambda: None, desk.ledger_heads, lambda: event.ledger.epoch),
+            lambda venue, *_, mdns: DirectoryOffice(
+                venue, lambda: None, desk.ledger_heads, lambda: LedgerOrigin(event.ledger.epoch)
+            ),
         )
         yield desk
 
