@@ -9,6 +9,8 @@ from types import ModuleType
 import click
 
 from mesh.testing.people import search as money_search
+from mesh.testing.people.books import search as books_search
+from mesh.testing.people.books.truth import BooksAssertion
 from mesh.testing.people.nights import search as nights_search
 from mesh.testing.people.nights.truth import NightAssertion
 from mesh.testing.people.payouts import search as payouts_search
@@ -22,16 +24,25 @@ from mesh.testing.people.truth import Assertion
 @click.option("--shrink", "shrinks", is_flag=True, help="Print the shortest story found for each failing seed.")
 @click.option("--nights", is_flag=True, help="Check the nights of several evenings, instead of the guests' money.")
 @click.option("--payouts", is_flag=True, help="Check the bank payouts after the event instead.")
-def main(first: int, last: int | None, *, shrinks: bool, nights: bool, payouts: bool) -> None:
+@click.option("--books", is_flag=True, help="Check that the books close after ordinary mishaps instead.")
+def main(first: int, last: int | None, *, shrinks: bool, nights: bool, payouts: bool, books: bool) -> None:
     """Run the seeds from FIRST to LAST, or print the story of seed FIRST. The exit code is 1 on a violation."""
     if last is not None and last < first:
         raise click.BadParameter("must not be less than FIRST", param_hint="LAST")
     seeds, broken = range(first, (last or first) + 1), Counter[IntEnum]()
-    search: ModuleType = nights_search if nights else payouts_search if payouts else money_search
+    checks: list[tuple[bool, ModuleType, type[IntEnum]]] = [
+        (nights, nights_search, NightAssertion),
+        (payouts, payouts_search, PayoutAssertion),
+        (books, books_search, BooksAssertion),
+        (True, money_search, Assertion),
+    ]
+    search, assertions = next((module, names) for is_chosen, module, names in checks if is_chosen)
+    counts = Counter[str]()
     for seed in seeds:
         history = search.draw_history(seed)
         outcome = search.run_history(history)
         broken.update(outcome.broken)
+        counts.update(outcome.counts)
         if shrinks and outcome.broken:
             click.echo(search.run_history(search.shrink(history, min(outcome.broken))))
         elif last is None:
@@ -39,7 +50,9 @@ def main(first: int, last: int | None, *, shrinks: bool, nights: bool, payouts: 
         else:
             for violation in outcome.violations:
                 click.echo(f"seed {seed}: {violation}")
-    for assertion in NightAssertion if nights else PayoutAssertion if payouts else Assertion:
+    for name, count in counts.items():
+        click.echo(f"{name}: {count}")
+    for assertion in assertions:
         click.echo(f"{assertion}: violated by {broken[assertion]} of {len(seeds)} seeds")
     if broken:
         raise click.exceptions.Exit(1)

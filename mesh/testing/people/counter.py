@@ -105,13 +105,15 @@ class Counters:
             self._by_owners.add(station.checkout.machine.tap_id)
         read = chip.state
         screen = self._present(station, person, chip, mishap.tear)
-        if _is_notice(screen, TapNotice.CHECK_NEEDED):
+        if is_notice(screen, TapNotice.CHECK_NEEDED):
             screen = self._after_check(station, person, chip, mishap, notes) or screen
-        if _is_notice(screen, TapNotice.HOLD_AGAIN) and mishap.tear is not None:
+        if is_notice(screen, TapNotice.HOLD_AGAIN) and mishap.tear is not None:
             notes.append(f"torn {mishap.tear.name.lower()} the write" + ", restart" * mishap.restarts)
             screen = self._after_tear(station, person, chip, read, mishap) or screen
         self._clear(station)
-        self.story.append(f"{person.name} at {station.name}, {chip.name}, {name}: {', '.join([*notes, _say(screen)])}")
+        self.story.append(
+            f"{person.name} at {station.name}, {chip.name}, {name}: {', '.join([*notes, describe(screen)])}"
+        )
         self.venue.sync()
         self.attend()
         return screen
@@ -126,7 +128,7 @@ class Counters:
 
     def _confirm(self, station: Station, screens: list[Screen]) -> list[Screen]:
         """Answer the question about a torn tap. Only a credit is ever left open, and the guest has paid for that."""
-        return [*screens, *station.enter(events.Served())] if _is_notice(screens[-1], TapNotice.ASK_SERVED) else screens
+        return [*screens, *station.enter(events.Served())] if is_notice(screens[-1], TapNotice.ASK_SERVED) else screens
 
     def _after_check(
         self, station: Station, person: Person, chip: Chip, mishap: Mishap, notes: list[str]
@@ -218,15 +220,15 @@ class Counters:
         for station, waiting, chip in list(self._open_credits.values()):
             if waiting is person and chip in person.chips and station in self.venue.readers:
                 screen = self.look(station, person, chip)
-                self.story.append(f"{person.name} returns to {station.name} with {chip.name}: {_say(screen)}")
+                self.story.append(f"{person.name} returns to {station.name} with {chip.name}: {describe(screen)}")
         self.venue.sync()
 
 
-def _is_notice(screen: Screen, notice: TapNotice) -> bool:
+def is_notice(screen: Screen, notice: TapNotice) -> bool:
     return isinstance(screen, Amber) and screen.notice is notice
 
 
-def _say(screen: Screen | None) -> str:
+def describe(screen: Screen | None) -> str:
     match screen:
         case Green():
             return f"approved {euros(screen.intent.amount_minor)}, balance {euros(screen.balance_minor)}"

@@ -46,7 +46,7 @@ class _Position:
     head: KnownHead
 
 
-def _pick(items: Sequence[_Item], index: int) -> _Item:
+def pick(items: Sequence[_Item], index: int) -> _Item:
     return items[index % len(items)]
 
 
@@ -75,15 +75,15 @@ class Evening:
             self._positions[station].append(position)
 
     def _reader(self, step: Step) -> Station:
-        return _pick(self.venue.readers, step.device)
+        return pick(self.venue.readers, step.device)
 
     def _till(self, step: Step) -> Station:
-        return _pick([station for station in self.venue.readers if station.is_till], step.device)
+        return pick([station for station in self.venue.readers if station.is_till], step.device)
 
     def _order(self, station: Station, person: Person, step: Step, order: NewOrder | VoidLastSale) -> None:
         if person.chips:
             # A guest uses the newest wristband, and a thief mostly does.
-            chip = person.chips[-1] if person.is_owner or step.choice % 3 else _pick(person.chips, step.choice // 3)
+            chip = person.chips[-1] if person.is_owner or step.choice % 3 else pick(person.chips, step.choice // 3)
             self.counters.order(station, person, chip, order, step.mishap)
 
     # -- Guests ----------------------------------------------------------------------------------------------------
@@ -118,7 +118,7 @@ class Evening:
             self.story.append(f"{owner.name} loses {chip.name}, and the thief finds it")
 
     def ask_for_help(self, step: Step) -> None:
-        remedy = _pick(list(Remedy), step.choice)
+        remedy = pick(list(Remedy), step.choice)
         self.staff.help_guest(self._till(step), self.owners[step.guest], remedy, step.mishap)
 
     # -- Thieves ---------------------------------------------------------------------------------------------------
@@ -160,7 +160,7 @@ class Evening:
         """Sign a tap on a stolen device, from a record in its logs. The wristband itself is not involved."""
         stolen, owner = [station for station, safe in self._missing.items() if safe], self.owners[step.guest]
         if stolen and owner.chips:
-            station, chip = _pick(stolen, step.device), owner.chips[-1]
+            station, chip = pick(stolen, step.device), owner.chips[-1]
             operation = Operation.TOP_UP if station.is_till and step.choice % 2 else Operation.SALE
             forger, record = Person("A forger", owner.guest, is_owner=False), chip.copy(f"the record of {chip.name}")
             if any(
@@ -180,12 +180,12 @@ class Evening:
 
     def reconnect(self, step: Step) -> None:
         if cut_off := [station for station in self.venue.stations if station.zone]:
-            station = _pick(cut_off, step.device)
+            station = pick(cut_off, step.device)
             station.zone = 0
             self.story.append(f"{station.name} is connected")
 
     def courier(self, step: Step) -> None:
-        sender, receiver = _pick(self.venue.stations, step.device), _pick(self.venue.stations, step.choice)
+        sender, receiver = pick(self.venue.stations, step.device), pick(self.venue.stations, step.choice)
         if sender.zone != receiver.zone:
             self.story.append(f"A courier goes from {sender.name} to {receiver.name}")
             self.venue.deliver(sender, receiver)
@@ -207,7 +207,7 @@ class Evening:
     def steal_device(self, step: Step) -> None:
         """Steal a device, which stays on its network. The manager may guess the time of the theft too early."""
         if station := self._remove(step):
-            positions, early = self._positions[station], _pick((0, 0, 2), step.choice)
+            positions, early = self._positions[station], pick((0, 0, 2), step.choice)
             self._missing[station] = positions[max(0, len(positions) - 1 - early)]
             self.story.append(f"{station.name} is stolen" + f"; it was last seen {early} steps ago" * bool(early))
 

@@ -42,11 +42,20 @@ class Network:
         """The devices that are on a network, which lost and stopped ones are not."""
         self.has_uplink = True
         self._written: defaultdict[bytes, list[EntryBatch]] = defaultdict(list)
+        self._start_ledger(service, seed, directory)
+
+    def _start_ledger(self, service: EnrolledDevice, seed: int, directory: Path) -> None:
         self._forwarded: dict[bytes, int] = {}
         self._acknowledgements_since = self._checks_since = 0
         self.service = SimSettlementService(self.clock, random.Random(seed), service, directory, power_cuts=False)
         assert self.service.ledger is not None
         self.ledger = self.service.ledger
+
+    def replace_ledger(self, seed: int, directory: Path) -> None:
+        """Start an empty ledger, which the gateway fills with what it has."""
+        self.service.close()
+        self._start_ledger(self.service.enrolled, seed, directory)
+        self.sync()
 
     def close(self) -> None:
         self.service.close()
@@ -79,8 +88,10 @@ class Network:
 
     def deliver(self, sender: Station, receiver: Station, only: Container[bytes] | None = None) -> int:
         """Give the receiver all that the sender has, or `only` the logs with these ids. Count the batches."""
-        if not can_link(sender, receiver):
-            return 0
+        return self.load(sender, receiver, only) if can_link(sender, receiver) else 0
+
+    def load(self, sender: Station, receiver: Station, only: Container[bytes] | None = None) -> int:
+        """Like :meth:`deliver`, but from the sender's disk, so that it may be revoked."""
         batches = [one for one in self._batches_above(sender, receiver.held_seq) if only is None or one.log_id in only]
         for batch in batches:
             receiver.process.post(BatchImported(sender.node.frontier.logs[batch.log_id].genesis, batch))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import random
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from pathlib import Path
 from typing import Final
@@ -84,6 +84,7 @@ class History:
 class Outcome:
     story: list[str]
     violations: list[Violation]
+    counts: dict[str, int] = field(default_factory=dict)
 
     @property
     def broken(self) -> set[IntEnum]:
@@ -101,14 +102,14 @@ def draw_history(seed: int) -> History:
     mishaps, guests = rng.choice((0.0, 0.1, 0.4)), rng.choice((1, 1, 2))
     steps = [Step("top_up", guest, rng.randrange(tills), amount=rng.choice(AMOUNTS[2:])) for guest in range(guests)]
     for episode in rng.choices(episodes, k=rng.randint(*EPISODES)):
-        steps += _draw_steps(rng, episode, rng.randrange(guests), mishaps)
+        steps += draw_steps(rng, episode, rng.randrange(guests), mishaps)
     if rng.random() < 0.4:  # The thief's last chance, before the partitions heal.
         steps += [*(Step("spree", device=device) for device in range(tills + bars)), Step("pay_out_everywhere")]
     return History(seed, layout, tuple(steps), rng.choice((Remedy.TILL, Remedy.CREDIT, Remedy.UNBLOCK, None)))
 
 
-def _draw_steps(rng: random.Random, episode: str, guest: int, mishaps: float) -> Iterator[Step]:
-    devices = dict(zip("AB", rng.sample(range(2), 2), strict=True))
+def draw_steps(rng: random.Random, episode: str, guest: int, mishaps: float, readers: int = 2) -> Iterator[Step]:
+    devices = dict(zip("AB", rng.sample(range(readers), 2), strict=True))
     for word in episode.split():
         mishap = NO_MISHAP
         if rng.random() < mishaps:
@@ -137,7 +138,7 @@ def run_history(history: History) -> Outcome:
             raise
 
 
-def shrink(history: History, assertion: IntEnum) -> History:
+def shrink(history: History, assertion: IntEnum, run: Callable[[History], Outcome] = run_history) -> History:
     """Remove steps and mishaps for as long as the history still violates the assertion."""
     while True:
         before = history
@@ -145,6 +146,6 @@ def shrink(history: History, assertion: IntEnum) -> History:
             head, step, tail = history.steps[:index], history.steps[index], history.steps[index + 1 :]
             simpler = [(), (replace(step, mishap=NO_MISHAP),)] if step.mishap != NO_MISHAP else [()]
             candidates = (replace(history, steps=(*head, *middle, *tail)) for middle in simpler)
-            history = next((one for one in candidates if assertion in run_history(one).broken), history)
+            history = next((one for one in candidates if assertion in run(one).broken), history)
         if history == before:
             return history

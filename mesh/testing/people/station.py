@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from mesh.core.chain import EntryBatch, Genesis, validate_batch
-from mesh.core.entry import decode_entry
+from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft
 from mesh.replication.frontier import Segment
@@ -21,8 +21,7 @@ from mesh.testing.venue_sim.wristband import SimWristband
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import BatchPool, MemoryStore
-from reader.card import BLANK_SLOT
-from reader.orders.intent import decode_open_intents
+from reader.orders.intent import Intent, decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.register.own_sales import newest_first, restore_sales_state
 from reader.register.sightings import Sightings
@@ -33,6 +32,7 @@ from reader.tap.venue_views import VenueViews
 
 if TYPE_CHECKING:
     from mesh.shell.devices.device import Device
+    from mesh.views.night.holdings import Holdings
 
 _Result = TypeVar("_Result")
 
@@ -59,7 +59,7 @@ class Chip:
 
     def write(self, effect: events.WriteSlot, tear: Tear | None) -> None:
         if effect.erases:
-            self.memory.write(effect.slot, BLANK_SLOT)
+            self.memory.write(effect.slot, bytes(len(effect.data)))
         self.memory.tear(effect.slot, effect.data, int(len(effect.data) * (tear or Tear.AFTER).value))
         if self.memory.slots[effect.slot] == effect.data:
             self.state = ChipState(self.state.writes + 1, effect.data)
@@ -74,6 +74,7 @@ class Station:
         self.identity = SimpleNamespace(directory=directory / self.name)
         self.identity.directory.mkdir(exist_ok=True)
         self.zone = self.clock_offset_ms = 0
+        self.last_write: Intent | None = None
         self.has_peers: Callable[[], bool] = lambda: True
         self._world, self._rng = world, random.Random(f"{seed} {self.name}")
         self.storage = SimStorage(world.clock, self._rng, (0.0, 0.0), BatchPool())
@@ -95,15 +96,19 @@ class Station:
     def _open_checkout(self) -> None:
         venue = VenueViews(self.views, self.process.name_of, self._now_us, self.has_peers)
         self.process.on_remote_batch = venue.on_batch_received
-        own, logs = self.storage.own, [self.node.frontier.logs[log_id] for log_id in self.own_logs]
-        intents, order = split_intent_rows(own.intents())
-        sales = restore_sales_state(newest_first(logs, own.read_entries), order)
+        intents, order = split_intent_rows(self.storage.own.intents())
+        sales = restore_sales_state(self.own_entries(), order)
         sales = replace(sales, approvals=self.views.approvals.own_outstanding())
         identity = ReaderIdentity(self.certificate, self.enrolled, self.trust)
         self.checkout = Checkout(venue, identity, self._now_us, decode_open_intents(intents), sales)
         self.sightings = Sightings(self.as_device())
         self._announce_start()
         self._run_effects()
+
+    def own_entries(self) -> Iterator[Entry]:
+        return newest_first(
+            [self.node.frontier.logs[log_id] for log_id in self.own_logs], self.storage.own.read_entries
+        )
 
     def _announce_start(self) -> None:
         self.process.append_genesis(Lane.MONEY)
@@ -146,10 +151,14 @@ class Station:
                 case JournalTransaction():
                     self.append_all(action.entries, also=action.write_intents)
                 case events.WriteSlot() if chip is not None:
+                    intents = (opened.intent for opened in self.checkout.machine.open_intents)
+                    self.last_write = next(one for one in intents if one.written == action.data)
                     chip.write(action, tear)
                     response = events.SlotWritten() if tear is None else events.WristbandLost()
                 case events.ReadBack() if chip is not None:
                     response = events.SlotRead(chip.memory.slots[action.slot])
+                case events.RequestCardPayment():
+                    self.checkout.on_terminal_result(events.CardCharged(), action.request)
                 case events.Show():
                     screens.append(action.screen)
                 case _:
@@ -161,6 +170,9 @@ class Station:
 
     def as_device(self) -> Device:
         return cast("Device", self)
+
+    def as_holdings(self) -> Holdings:
+        return cast("Holdings", self)
 
     def append_all(self, drafts: Sequence[EntryDraft], also: Callable[[MemoryStore], None] | None = None) -> None:
         self.process.append_all(drafts, also=also)

@@ -11,7 +11,7 @@ from typing import Final
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.offline_limits import ConfiguredLimits
 from mesh.entries.rules import RULES_LATEST
-from mesh.testing.people.network import Network, can_link
+from mesh.testing.people.network import Network
 from mesh.testing.people.station import Station
 from mesh.testing.people.truth import Knowledge, euros
 from mesh.testing.venue_sim.wristband import CARD_ID_KEY
@@ -32,6 +32,8 @@ class Layout:
     bars: int
     ceiling: int
     copy_cap: int
+    mac_key: bytes | None = None
+    """The key for NTAG21x chips, if the venue takes them."""
 
     def __str__(self) -> str:
         limits = f"offline ceiling {euros(self.ceiling)}, reimbursement cap {euros(self.copy_cap)}"
@@ -48,11 +50,13 @@ def _enrol() -> dict[str, EnrolledDevice]:
     return {name: authority.device(name, *held) for name, held in roles.items()}
 
 
-def publish_configuration(office: Station, limits: ConfiguredLimits) -> None:
+def publish_configuration(office: Station, limits: ConfiguredLimits, mac_key: bytes | None = None) -> None:
     office.process.append_genesis(Lane.CONTROL)
     office.flush()
     event = office.process.root.venue_id[:4]
-    fields = ConfigFields("People", "EUR", 2, ("main",), PER_TAP_CAP, event, CARD_ID_KEY, limits, rules=RULES_LATEST)
+    fields = ConfigFields(
+        "People", "EUR", 2, ("main",), PER_TAP_CAP, event, CARD_ID_KEY, limits, mac_key, rules=RULES_LATEST
+    )
     office.publish(Kind.VENUE_CHANGE, make_initial_change(office.process.logs.heads[Lane.CONTROL].log_id, fields))
 
 
@@ -72,7 +76,7 @@ class Venue(Network):
             top_up_cap_minor=TILL_CAP,
             payout_cap_minor=TILL_CAP,
         )
-        publish_configuration(self.office, limits)
+        publish_configuration(self.office, limits, layout.mac_key)
         devices = [*(station.enrolled for station in self.readers), self.service.enrolled]
         self.publish(Kind.DEVICE, *(device.certificate.der for device in devices))
         self.sync()
@@ -81,7 +85,6 @@ class Venue(Network):
         """Append control entries at the office."""
         self.office.publish(kind, *bodies)
 
-    def deliver(self, sender: Station, receiver: Station, only: Container[bytes] | None = None) -> int:
-        if can_link(sender, receiver):
-            self.knowledge.tell(sender.name, receiver.name)
-        return super().deliver(sender, receiver, only)
+    def load(self, sender: Station, receiver: Station, only: Container[bytes] | None = None) -> int:
+        self.knowledge.tell(sender.name, receiver.name)
+        return super().load(sender, receiver, only)

@@ -36,10 +36,15 @@ from mesh.views.night.nights import current_night, find_nights
 from mesh.views.wristbands.payouts import PayoutState
 from reader.tap.commands import NewOrder
 
-_COMMITMENTS: Final = Commitments(bytes(32))
-_DEBTOR: Final = Debtor("People", "DE89370400440532013000")
+COMMITMENTS: Final = Commitments(bytes(32))
+DEBTOR: Final = Debtor("People", "DE89370400440532013000")
 _TODAY: Final = date(2031, 7, 14)
 _FINAL_ROUNDS: Final = 3
+
+
+def german_iban(account: int) -> str:
+    number = f"37040044{account:010}"
+    return f"DE{iban.calc_check_digits(f'DE00{number}')}{number}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,8 +114,7 @@ class Aftermath:
         self.claim(step)
 
     def _claim(self, guest: int, holder: str | None, *, is_foreign: bool = False) -> None:
-        number = f"37040044{len(self._claims):010}"
-        account = number if is_foreign else f"DE{iban.calc_check_digits(f'DE00{number}')}{number}"
+        account = german_iban(len(self._claims))[4 if is_foreign else 0 :]
         payee = Payee("Holder", account, *(("CHASUS33", "1 Main St") if is_foreign else ()))
         if holder is not None:
             self._bank.holders[account] = holder
@@ -175,7 +179,7 @@ class Aftermath:
         def command(desk: Desk) -> None:
             with desk.holdings() as holdings:
                 plan = plan_run(holdings, self._claims)
-            sign_run(desk, plan, _COMMITMENTS, self._rng.randbytes(16))
+            sign_run(desk, plan, COMMITMENTS, self._rng.randbytes(16))
             self.story.append(f"  {desk.name} signs {[one.payable.amount_minor for one in plan.payments]}")
 
         self._command(step, "payouts run --sign", command)
@@ -184,8 +188,8 @@ class Aftermath:
         self._command(step, "payouts export", lambda desk: self._export(desk, self._pick_run(desk, step), step.choice))
 
     def _export(self, desk: Desk, run: Run, days: int) -> None:
-        options = ExportOptions(_TODAY + timedelta(days), _DEBTOR)
-        files = export_run(desk, run.id.hex(), Exporter(self._claims, _COMMITMENTS, options)).files
+        options = ExportOptions(_TODAY + timedelta(days), DEBTOR)
+        files = export_run(desk, run.id.hex(), Exporter(self._claims, COMMITMENTS, options)).files
         desk.step()
         if files is not None:
             self.story.append(

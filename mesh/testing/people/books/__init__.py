@@ -1,0 +1,1 @@
+"""The check that follows honest guests and traders through ordinary mishaps, until the books are closed."""
