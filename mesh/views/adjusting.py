@@ -105,7 +105,7 @@ class TapSearch:
         """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
         if cards is None:
             overview = scan_wristbands(self._views.tables, self._views.trust, {})
-            cards = {*overview.plain_with_gaps, *overview.others}
+            cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.cards()}
         return [found for card in sorted(cards) for found in self._search(card, with_posted=with_posted)]
 
     def _search(self, card: bytes, *, with_posted: bool) -> Iterator[UnpostedTaps]:

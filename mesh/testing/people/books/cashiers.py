@@ -33,6 +33,7 @@ class Cashiers:
         self._open: dict[bytes, Write] = {}
         """The writes without an outcome, by tap id."""
         self._torn = set[tuple[Station, Chip]]()
+        self._last_read: Write | None = None
 
     def balance(self, chip: Chip) -> int:
         return sum(write.change for write in self.writes[chip])
@@ -60,6 +61,7 @@ class Cashiers:
             notes.append(f"torn {mishap.tear.name.lower()} the write" + ", restart" * mishap.restarts)
             if mishap.restarts:
                 station.restart()
+                self._last_read = None
             if mishap.cancels:
                 self._torn.add((station, chip))
                 self._observe(station, station.enter(events.Cancel()))
@@ -92,6 +94,8 @@ class Cashiers:
     def _finish(self, station: Station, chip: Chip, told: str) -> None:
         if station.checkout.machine.phase != Idle() or station.checkout.machine.partial is not None:
             self._observe(station, station.enter(events.Cancel()))
+        if station.is_till and self._last_read is not None:
+            self._last_read.seen.append(self._venue.knowledge.add(station.name))
         self._story.append(f"{chip.name} at {station.name}: {told}")
         self.attend()
 
@@ -109,8 +113,7 @@ class Cashiers:
 
     def _present(self, station: Station, chip: Chip, tear: Tear | None) -> list[Screen]:
         writes, before = self.writes[chip], chip.state.data
-        if writes and station.is_till:
-            writes[-1].seen.append(self._venue.knowledge.add(station.name))
+        self._last_read = writes[-1] if writes else None
         screens = station.present(chip, tear)
         if chip.state.data != before:
             intent = station.last_write
