@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.people import search as people
+from mesh.testing.people.books import search as books
 from mesh.testing.people.nights import search as nights
 from mesh.testing.people.payouts import search as payouts
 from mesh.testing.run import play
@@ -25,7 +26,7 @@ INJECTIONS = 2
 def select_simulator(description: str) -> Callable[[int], Sequence[object]]:
     """Return a function from a seed to its violations, for the text of a `Simulator:` header."""
     name, *extras = description.split(", ")
-    if (search := {"people": people, "nights": nights, "payouts": payouts}.get(name)) is not None:
+    if (search := {"people": people, "nights": nights, "payouts": payouts, "books": books}.get(name)) is not None:
         return lambda seed: search.run_history(search.draw_history(seed)).violations
     if name == "shell":
 

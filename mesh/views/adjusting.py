@@ -141,7 +141,16 @@ class TapSearch:
             night=self._night_of_gap(gap, device),
             gap=gap.extent,
         )
+        if self._is_all_cancelled(gap):
+            draft = replace(draft, wristband_minor=0, serial=None, sales_minor=0, top_ups_minor=0)
+            return UnpostedTaps(superseding(account, draft), None, None, 0)
         return UnpostedTaps(superseding(account, draft), device, doubt, min(0, max(gap.change_minor, -sales_minor)))
+
+    def _is_all_cancelled(self, gap: HistoryGap) -> bool:
+        """Return True if the gap is a run of aborted writes. Its record identifies only the last two of them."""
+        if not (gap.is_aborted and self._views.cards.is_parent_aborted(gap.record.parent)):
+            return False
+        return gap.writes == 2 or all(part.close for night in self._nights for part in night.devices)
 
     def _lost_devices(self) -> list[DeviceCertificate]:
         return [device for device in self._devices.values() if device.log_key in self._lost_keys]

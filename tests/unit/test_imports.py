@@ -142,7 +142,7 @@ ROWS: Final = (
         reason="the replicated logs know nothing of who sells or forwards; subcommands are found by entry points",
     ),
     Row(
-        ("mesh.testing.people.truth", "mesh.testing.people.payouts.truth"),
+        ("mesh.testing.people.truth", "mesh.testing.people.payouts.truth", "mesh.testing.people.books.truth"),
         only=(),
         reason="the ground truth about people must not share a mistake with the product's money rules",
     ),

@@ -75,7 +75,7 @@ def claims_command(number: str | None, venue: Path, *, competing: bool, show_acc
         stored = claims.store.load()
         if number is not None:
             groups = by_wristband(stored)
-            stored = groups.get(find_wristband(number, {*groups, *views.cards.cards()}), [])
+            stored = groups.get(find_wristband(number, {*groups, *views.cards.known_cards()}), [])
         documents = reports.claim_documents(views, stored, show_accounts=show_accounts)
         listed = [one for one in documents if not competing or one["status"] == ClaimStatus.COMPETING]
     if as_json:

@@ -43,7 +43,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     claimed = {one.claim.wristband for one in claims if one.decision is not Decision.REJECTED}
     expiry = partial(ManagerAdjustment, reason=Reason.EXPIRY, subject=_SUBJECT, night=views.closes.last_night() or 1)
     drafts, kept_minor = [], 0
-    for card in sorted(views.cards.cards()):
+    for card in sorted(views.cards.known_cards()):
         payable = assess_payable(views, card, read_entry)
         kept_minor += payable.held_back_minor
         if card in claimed or payable.holds:
@@ -60,7 +60,9 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
 def plan_restoration(holdings: Holdings, wristband: str | None = None) -> AdjustmentPlan:
     """Cancel the expiry of one balance, or of all."""
     cards = holdings.views.cards
-    signed = cards.account(find_wristband(wristband, cards.cards())).adjustments if wristband else cards.adjustments()
+    signed = (
+        cards.account(find_wristband(wristband, cards.known_cards())).adjustments if wristband else cards.adjustments()
+    )
     expired = [one.body for one in signed if one.body.reason is Reason.EXPIRY]
     total = event_config(holdings.views).currency.format(-sum(one.wristband_minor for one in expired))
     return make_plan(holdings.views, (one.cancelled() for one in expired), notes=[f"This restores {total} to guests."])

@@ -55,7 +55,7 @@ def plan_payment(holdings: Holdings, wristband: str, amount: str, note: str) -> 
     draft = ManagerAdjustment(
         reason=Reason.PAID_BY_HAND,
         subject=b"",
-        card=find_wristband(wristband, holdings.views.cards.cards()),
+        card=find_wristband(wristband, holdings.views.cards.known_cards()),
         wristband_minor=-_parse_amount(holdings, amount),
         note=note,
     )
@@ -84,7 +84,9 @@ def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_m
         case PartyType.VENUE:
             return draft
         case PartyType.WRISTBAND:
-            return replace(draft, card=find_wristband(party.name, views.cards.cards()), wristband_minor=amount_minor)
+            return replace(
+                draft, card=find_wristband(party.name, views.cards.known_cards()), wristband_minor=amount_minor
+            )
         case PartyType.TRADER:
             return replace(draft, trader=TraderBook.read(holdings).find(party.name).name, trader_minor=amount_minor)
         case PartyType.BAR:

@@ -34,7 +34,7 @@ def plan_missing_taps(
     """
     check_reason(note)
     views, serials = holdings.views, {device.serial for device in devices}
-    cards = [find_wristband(wristband, views.cards.cards())] if wristband else None
+    cards = [find_wristband(wristband, views.cards.known_cards())] if wristband else None
     is_revision = cards is not None and verdict is not None
     drafts, undecided = [], []
     for found in TapSearch(views, entry_reader(holdings), devices, bar).find(cards, with_posted=is_revision):

@@ -95,7 +95,7 @@ class Claims:
 
     def import_list(self, views: DeviceViews, data: bytes, note: Note, review: Callable[[Imported], bool]) -> Imported:
         """Store the new claims of a CSV file or workbook, all or none, if `review` agrees. Raises `LocalError`."""
-        listed = read_claims(data, WristbandIndex(views.cards.cards()), self.commitments, unix_ms(), note=note)
+        listed = read_claims(data, WristbandIndex(views.cards.known_cards()), self.commitments, unix_ms(), note=note)
         known = self.store.ids()
         new = [claim for claim in listed if claim.id not in known]
         paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
@@ -162,7 +162,7 @@ class Claims:
         With `paid_before_ms`, only wristbands whose last payout was released before that time are affected.
         """
         fetched, groups, payouts = self.fetch(), by_wristband(self.store.load()), views.cards.payouts
-        known = {*groups, *views.cards.cards()}
+        known = {*groups, *views.cards.known_cards()}
         cards = list(groups) if numbers is None else [find_wristband(number, known) for number in numbers]
         if paid_before_ms is not None:
             cards = [card for card in cards if _was_paid_before(views, card, paid_before_ms)]

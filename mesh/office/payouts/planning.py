@@ -84,7 +84,7 @@ class Plan:
 def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing_taps: bool = False) -> Plan:
     """Decide what a run would pay now. There is at most one payment per wristband."""
     views, read_entry = holdings.views, entry_reader(holdings)
-    currency, known = event_config(views).currency, set(views.cards.cards())
+    currency, known = event_config(views).currency, views.cards.known_cards()
     payments, held, nothing_due = list[Payment](), list[HeldBack](), 0
     for wristband, group in by_wristband(claims).items():
         payable = assess_payable(views, wristband, read_entry)

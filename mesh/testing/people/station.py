@@ -75,6 +75,7 @@ class Station:
         self.identity.directory.mkdir(exist_ok=True)
         self.zone = self.clock_offset_ms = 0
         self.last_write: Intent | None = None
+        """The tap that the latest presentation of a wristband tried to write."""
         self.has_peers: Callable[[], bool] = lambda: True
         self._world, self._rng = world, random.Random(f"{seed} {self.name}")
         self.storage = SimStorage(world.clock, self._rng, (0.0, 0.0), BatchPool())
@@ -133,6 +134,7 @@ class Station:
         return self._run_effects()
 
     def present(self, chip: Chip, tear: Tear | None = None) -> list[events.Screen]:
+        self.last_write = None
         while self.views.receipts.verify_next():
             pass
         read = self.checkout.read(chip.memory.content, chip.memory.serial, b"", self._now_us())

@@ -192,6 +192,10 @@ class WristbandsView:
         """Return the ids of all wristbands with at least one well-formed tap."""
         return KeysView(self._state.packed)
 
+    def known_cards(self) -> set[bytes]:
+        """Like :meth:`cards`, but include the wristbands whose taps are all lost, if a till has read them."""
+        return {*self._state.packed, *self.sightings.cards()}
+
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
         """Return each well-formed transaction of a wristband, valid or not, with the record that it wrote.
 
@@ -381,6 +385,10 @@ class WristbandsView:
         return frozenset(
             self._logs.by_number[abort.log].author.log_key for abort in aborts if not self._logs.is_untrusted(abort)
         )
+
+    def is_parent_aborted(self, parent: bytes) -> bool:
+        """Return True if a trusted abort names the record that a `parent` field refers to. This scans all aborts."""
+        return any(is_parent(parent, record) and self.given_up_by(record) for record in self._state.aborts_by_record)
 
     def has_aborted_credit(self, card: bytes) -> bool:
         """Return True if a trusted device aborted a torn credit of this wristband, which a copy may still show."""

@@ -32,6 +32,10 @@ class Cashiers:
         self._venue, self._rng, self._story = venue, random.Random(seed), story
         self._open: dict[bytes, Write] = {}
         """The writes without an outcome, by tap id."""
+        self._failed = defaultdict[Station, dict[bytes, bytes]](dict)
+        """The data of the unfinished taps that did not reach their wristbands, by tap id."""
+        self._abandoned: dict[bytes, int] = {}
+        """When each of those ended, by its data."""
         self._torn = set[tuple[Station, Chip]]()
         self._last_read: Write | None = None
 
@@ -115,13 +119,13 @@ class Cashiers:
         writes, before = self.writes[chip], chip.state.data
         self._last_read = writes[-1] if writes else None
         screens = station.present(chip, tear)
-        if chip.state.data != before:
-            intent = station.last_write
-            assert intent is not None
+        if (intent := station.last_write) is not None and chip.state.data != intent.written:
+            self._failed[station][intent.tap_id] = intent.written
+        elif intent is not None and before != intent.written:
             paid = change = intent.amount_minor * (1 if intent.operation is Operation.TOP_UP else -1)
             if intent.operation is Operation.REISSUE:
                 paid, change = 0, intent.amount_minor - self.balance(chip)
-            writes.append(Write(station.name, change, paid))
+            writes.append(Write(station.name, change, paid, earlier_attempt=self._abandoned.get(intent.written)))
             self._open[intent.tap_id] = writes[-1]
         if is_notice(screens[-1], TapNotice.ASK_SERVED):
             is_written = station.checkout.machine.tap_id in self._open
@@ -136,6 +140,8 @@ class Cashiers:
         posted |= {one.tap_id for one in screens if isinstance(one, Amber) and one.notice in _POSTED}
         if (saved := station.checkout.machine.partial) is not None and saved.order.is_card_refund:
             posted.add(saved.order.nonce)
+        for tap_id in sorted(self._failed[station].keys() - unfinished):
+            self._abandoned.setdefault(self._failed[station].pop(tap_id), self._venue.knowledge.add(station.name))
         for tap_id, write in list(self._open.items()):
             if write.device == station.name and tap_id not in unfinished:
                 del self._open[tap_id]

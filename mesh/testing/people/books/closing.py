@@ -34,7 +34,6 @@ from mesh.testing.people.payouts.truth import Bank
 from mesh.testing.people.station import Chip, Station, complete
 from mesh.testing.people.truth import Violation, euros
 from mesh.testing.venue_sim.wristband import wristband_id_of
-from mesh.views.adjusting import Verdict
 from mesh.views.wristbands.losses import LossReason
 
 
@@ -67,7 +66,7 @@ class Closing:
         festival.run(Step("write_off"))
         complete(sign_off(office, [one.certificate for one in venue.readers], SignOffType.CLOSED))
         del venue.stations[1:]  # The readers are packed.
-        festival.post_missing_taps("adjust missing-taps --decide accept", [], Verdict.ACCEPT)
+        festival.decide_missing_taps()
         complete(end_event(office))
         venue.sync()
 
@@ -78,11 +77,8 @@ class Closing:
         return backup
 
     def _claim_and_pay(self, chip: Chip) -> None:
-        office, run_id, payee = (
-            self._venue.office,
-            self._rng.randbytes(16),
-            Payee(chip.name, german_iban(len(self._claims))),
-        )
+        office, run_id = self._venue.office, self._rng.randbytes(16)
+        payee = Payee(chip.name, german_iban(len(self._claims)))
         self._bank.holders[payee.account] = chip.name
         claim = Claim(self._rng.randbytes(16), wristband_id_of(chip.memory), office.process.wall_ms(), payee)
         self._claims.append(StoredClaim(claim))
@@ -108,8 +104,7 @@ class Closing:
             self._bank.submit(run_id.hex(), files.xml)
 
     def _proven(self, chip: Chip, device: str | None = None) -> Bounds:
-        survives = partial(self._venue.knowledge.knows, self._venue.office.name)
-        return proven_change(self._festival.cashiers.writes[chip], survives, device)
+        return proven_change(self._festival.cashiers.writes[chip], self._festival.survives, device)
 
     def _check_traders(self) -> Iterator[Violation]:
         """Each bar has a trader of the same name."""

@@ -8,6 +8,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.entries.night_mark import SignOffType
 from mesh.entries.packed_record import MAC_RECORD_BYTES
 from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.sign_off import sign_off
 from mesh.testing.people.books.cashiers import Cashiers
 from mesh.testing.people.books.truth import BooksAssertion
@@ -19,6 +20,7 @@ from mesh.testing.people.truth import Violation, Wristband
 from mesh.testing.people.venue import Venue
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from mesh.views.adjusting import Verdict
+from mesh.views.wristbands.number import wristband_number
 from reader.card import BLANK_SLOT
 from reader.register.last_top_up import find_last_top_up
 from reader.tap.commands import NewOrder
@@ -137,11 +139,30 @@ class Festival:
     def write_off(self, step: Step) -> None:
         office = self.venue.office
         for station in (one for one in self._lost if one.name not in self._revoked):
-            self.post_missing_taps(f"night write-off '{station.name}'", [station])
+            self._post_missing_taps(f"night write-off '{station.name}'", [station])
             complete(sign_off(office.as_device(), [station.certificate], SignOffType.LOST))
 
-    def post_missing_taps(self, told: str, stations: list[Station], verdict: Verdict | None = None) -> None:
-        plan = plan_missing_taps(self.venue.office.as_holdings(), [one.certificate for one in stations], verdict)
+    def decide_missing_taps(self) -> None:
+        """Accept the taps that are in doubt, but reject the gaps of a guest who says that no tap is missing."""
+        drafts = [one.draft for one in self._post_missing_taps("adjust missing-taps", []).undecided]
+        doubted = {one.card for one in drafts} - {one.card for one in drafts if one.gap is None}
+        for chip in self.chips:
+            card = wristband_id_of(chip.memory)
+            if card in doubted and all(self.survives(write.ended) for write in self.cashiers.writes[chip]):
+                told = f"adjust missing-taps --wristband {chip.name} --decide reject"
+                self._post_missing_taps(told, [], Verdict.REJECT, wristband_number(card))
+        self._post_missing_taps("adjust missing-taps --decide accept", [], Verdict.ACCEPT)
+
+    def survives(self, moment: int | None) -> bool:
+        return self.venue.knowledge.knows(self.venue.office.name, moment)
+
+    def _post_missing_taps(
+        self, told: str, stations: list[Station], verdict: Verdict | None = None, wristband: str | None = None
+    ) -> AdjustmentPlan:
+        plan = plan_missing_taps(
+            self.venue.office.as_holdings(), [one.certificate for one in stations], verdict, wristband
+        )
         amounts, doubts = [one.amounts[:3] for one in plan.adjustments], [str(one.doubt) for one in plan.undecided]
         self.story.append(f"Office runs {told}: posts {amounts}, leaves {doubts}")
         self.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in plan.entries))
+        return plan

@@ -20,6 +20,7 @@ from mesh.testing.virtual.signatures import cheap_signatures
 EPISODES: Final = (
     "buy buy",
     "buy! buy pay_out",
+    "buy! buy! buy",
     "top_up! buy",
     "top_up@A void_top_up@A",
     "top_up@A void_top_up@A! buy",
@@ -30,6 +31,7 @@ EPISODES: Final = (
     "partition@A pay_out@A lose@A check_balance",
     "partition@A buy@A lose@A revoke buy find",
     "lose revoke partition@A buy@B buy@A",
+    "partition@A top_up@A lose@A revoke partition@B buy@B",
     "partition",
     "reconnect",
     "find",
@@ -41,7 +43,8 @@ def draw_history(seed: int) -> History:
     """The offline ceiling is out of reach, so that it declines nobody."""
     rng = random.Random(f"books {seed}")
     tills, mishaps = rng.choice((1, 2, 2)), rng.choice((0.0, 0.1, 0.3))
-    steps = [Step("top_up", guest, choice=rng.randrange(2), amount=rng.choice((10_00, 50_00))) for guest in range(2)]
+    funded = [guest for guest in range(2) if rng.random() < 0.9]
+    steps = [Step("top_up", guest, choice=rng.randrange(2), amount=rng.choice((10_00, 50_00))) for guest in funded]
     for episode in rng.choices(EPISODES, k=rng.randint(1, 4)):
         steps += draw_steps(rng, episode, rng.randrange(2), mishaps, readers=3)
     steps += [Step("check_balance", guest, rng.randrange(2)) for guest in range(2) if rng.random() < 0.5]

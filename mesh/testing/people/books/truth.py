@@ -7,7 +7,7 @@ wristband, which devices saw them, and which devices have met.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from itertools import groupby
 from typing import TypeAlias
@@ -40,6 +40,8 @@ class Write:
     is_cancelled: bool = False
     seen: list[int] = field(default_factory=list)
     """The moments at which a till read the result."""
+    earlier_attempt: int | None = None
+    """The moment at which the device cancelled a failed attempt to write exactly the same bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,7 @@ def proven_change(writes: list[Write], survives: Survives, device: str | None = 
     how much a cancelled one took, and which of several devices made which.
     """
     total = Bounds()
-    for run in _runs(writes, survives):
+    for run in _runs([_as_recorded(write, survives) for write in writes], survives):
         lost = {write.device for write in run if not survives(write.ended)}
         for write in run:
             is_lost, is_wanted = not survives(write.ended), device is None or device in lost
@@ -83,6 +85,13 @@ def proven_change(writes: list[Write], survives: Survives, device: str | None = 
                 cents = write.change if is_lost else write.paid
                 total += Bounds(cents, cents)
     return total
+
+
+def _as_recorded(write: Write, survives: Survives) -> Write:
+    """Nothing distinguishes a lost write from an identical, cancelled one that reached the wristband."""
+    if survives(write.earlier_attempt) and not survives(write.ended):
+        return replace(write, paid=0, ended=write.earlier_attempt, is_cancelled=True)
+    return write
 
 
 def _runs(writes: list[Write], survives: Survives) -> Iterator[list[Write]]:
