@@ -12,11 +12,13 @@ from click.testing import CliRunner
 from gateway.office.commands import payouts as cli
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
+from mesh.core.kinds import Kind, Role
 from mesh.entries.bank_payout import ReversalReason
+from mesh.entries.night_mark import SignOff, SignOffType
 from mesh.office.payouts.directory import DirectoryOffice, LedgerOrigin
 from mesh.office.registry_recovery import confirm_moved
 from tests.support.devices.replicas import store_logs
-from tests.support.factory import Wristband
+from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, GuestEvent, create_office, serving
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
@@ -256,3 +258,22 @@ def test_original_office_asks_for_earlier_runs_if_another_ledger_acknowledged_th
     store_logs(ended.venue / "manager", acknowledgements(ended.event.venue, *heads))
     assert "--earlier-runs" in ended.export(code=2)
     assert "Submit each file" in ended.export("--earlier-runs=none")
+
+
+def test_allowing_missing_taps_posts_and_pays_a_lost_tills_top_up(desk, monkeypatch):
+    event = desk.event
+    lost, band = event.venue.device("Lost till", Role.TILL), Wristband(event.venue, 2, mac_key=bytes(16))
+    event.manager.append(Kind.DEVICE, lost.certificate.der)
+    event.manager.append(Kind.SIGN_OFF, SignOff(SignOffType.LOST, lost.certificate.serial, 1, {}).encode())
+    band.issue(event.till, 100_00)
+    band.top_up(LogWriter(lost), 50_00)
+    band.sell(event.bar, 10_00)
+    desk.receive_logs()
+    monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
+    desk.number = band.card.hex()
+    desk.import_rows(f"Ann,{IBAN}")
+    assert "SEPA transfers 1 EUR 140.00" in desk.run("run", "--allow-missing-taps")
+    assert [one["reasons"] for one in desk.json("run")["held_back"]] == [["missing_taps"]], "a preview posts nothing"
+    desk.run("run", "--allow-missing-taps", "--sign")
+    assert "EUR 140.00" in desk.export()
+    assert event.ledger.reports.wristband_balances().get(band.card, 0) == 0
