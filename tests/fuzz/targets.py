@@ -345,7 +345,7 @@ PLAIN: Final = {
         (ReissueOverride(bytes(8), 3000, 7).encode(),),
         bytes_max=48,
     ),
-    "manager's adjustment": Target(
+    "manager adjustment": Target(
         lambda data: decode_manager_adjustment(data).encode(),
         (
             ManagerAdjustment(

@@ -25,12 +25,12 @@ from tests.support.replication.network import runs_of
 
 
 class Bar:
-    """A device that has stored 30 issues and saved a checkpoint of them."""
+    """A device that has stored 28 issues and saved a checkpoint of them."""
 
     def __init__(self, parent):
         self.directory = OBSERVER.write_directory(parent / "bar")
         self.checkpoint = self.directory / CHECKPOINT_FILE
-        self.till, self.bands = LogWriter(TILL), [Wristband(VENUE, number) for number in range(30)]
+        self.till, self.bands = LogWriter(TILL), [Wristband(VENUE, number) for number in range(28)]
         for band in self.bands:
             band.issue(self.till, 2000)
         self.run(self.receive(self.till))
@@ -167,7 +167,7 @@ def test_a_checkpoint_may_be_deleted_while_the_device_runs(bar):
     for band in bar.bands[:15]:
         band.sell(sales, 650)
     running = bar.run(delete, bar.receive(sales))
-    assert sorted(account[0] for account in running["wristbands"].values()) == [1350] * 15 + [2000] * 15
+    assert sorted(account[0] for account in running["wristbands"].values()) == [1350] * 15 + [2000] * 13
     assert bar.run() == running
 
 

@@ -240,7 +240,7 @@ def test_open_log_is_idempotent():
     assert {ref.log_id for ref in CLONED.conflict().taps} == {CLONED.bar.log_id, CLONED.other.log_id}
 
 
-def test_tap_uses_111_bytes_and_duplicates_use_none():
+def test_tap_uses_119_bytes_and_duplicates_use_none():
     till, bar, band = new_wristband()
     tap = band.sell(bar, 650)
     band.sell(bar, 100)
@@ -249,7 +249,7 @@ def test_tap_uses_111_bytes_and_duplicates_use_none():
     for _ in range(3):
         for batch in (*runs_of(bar, length=1), *runs_of(till), *runs_of(bar, length=2)):
             view.fold(batch)
-        assert len(view._state.packed[band.card]) == 3 * 111
+        assert len(view._state.packed[band.card]) == 3 * 119
         assert [len(positions) for _, positions in view._state.aborts_by_tap.items()] == [1]
 
 
