@@ -159,6 +159,14 @@ class SettleMissingTaps(Remedy):
     words, action = "adjust missing-taps", "post the missing taps"
 
 
+class ListAdjustments(Remedy):
+    words, action = "adjust list", "see the adjustments"
+
+
+class CorrectAmount(Remedy):
+    words, action = "adjust correct", "make a correction"
+
+
 class CloseFor(Remedy):
     words, action = "night close-for", "close the night for it"
 

@@ -41,6 +41,8 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.WriteOffPermanently: Button("Write off", "/closing?decision=lost", "/closing?decision=lost&device="),
     remedies.CloseFor: Button("Close the night for it", "/closing?decision=closed", "/closing?decision=closed&device="),
     remedies.SettleMissingTaps: Button("Post missing taps", "/adjustments", "/adjustments?device="),
+    remedies.ListAdjustments: Button("Open the adjustments", "/adjustments"),
+    remedies.CorrectAmount: Button("Correct an amount", "/adjustments"),
     remedies.EndEvent: Button("End the event", "/closing"),
     remedies.SetGuestPage: Button("Open the settings", "/settings"),
     remedies.WriteGuestPageSettings: Button("Open the settings", "/settings"),

@@ -98,7 +98,7 @@ class DirectoryOffice:
         checked = self.venue / f"runs-checked-{birth_time(key_file)}-{(epoch or b'').hex()}"
         if stated or (may_lack_runs and not run.releases and not checked.exists()):
             check_earlier_runs(views, run, stated)
-            if not checked.exists():
+            if not (run.releases or checked.exists()):  # The runs before a repeated one need not be all.
                 write_new_file(checked, b"")
 
     def holdings(self) -> AbstractContextManager[Holdings]:

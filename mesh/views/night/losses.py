@@ -7,16 +7,17 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.remedies import ListCases, SettleMissingTaps, ShowCase, advise
+from mesh.remedies import CorrectAmount, ListAdjustments, ListCases, SettleMissingTaps, ShowCase, advise
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.remedies import at_office
 from mesh.views.night.report import Case, Loss, Problem, Severity
 from mesh.views.night.wording import Wording
-from mesh.views.night.wristbands import AttributedLoss
+from mesh.views.night.wristbands import AttributedLoss, TapReader
 from mesh.views.register.voucher_number import group_digits
 from mesh.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.replacements import assess_replaced
+from mesh.views.wristbands.statement import wristband_statement
 
 ITEMS_PER_REASON_MAX: Final = 50
 """The smaller items beyond this number are listed as one, so that the sums stay exact."""
@@ -29,7 +30,10 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.PAID_OUT: "The bar is still paid. Readers decline the wristband once they have synced.",
     LossReason.PAID_OUT_TWICE: "Cancel one of the payouts at the office, unless the bank has made both.",
     LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups in the settlement report.",
-    LossReason.ADJUSTED: "The bar is still paid. If the adjustment was too large, correct it at the office.",
+    LossReason.ADJUSTED: advise(
+        "Cancel the adjustment if it was too large, or repeats a bank payout. To find it, ",
+        at_office(ListAdjustments()),
+    ),
     LossReason.UNEXPLAINED: "Look for an interrupted top-up of that wristband, and check that till's drawer.",
     LossReason.MISSING_ENTRIES: "Connect the tills that have not synced, or send a courier. This then clears.",
     LossReason.REVOKED_DEVICE: "No guest is charged. If these taps are genuine, move the device's cutoff.",
@@ -121,7 +125,7 @@ def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wordin
 
 
 def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:
-    """Yield a problem for each replaced wristband whose charge a manager must make or revise."""
+    """Yield a problem for each replaced wristband whose charge a manager must make or revise, or that has money."""
     for card in replaced:
         if (one := assess_replaced(holdings.views.cards, card)) and one.needs_decision:
             number, suggested = wristband_number(card), wording.money(one.suggested_minor)
@@ -130,6 +134,18 @@ def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Word
                 text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
             remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
             yield Problem("undecided_charge", Severity.WARNING, number, text, remedy, one.suggested_minor)
+        elif one and (left_minor := _left_behind_minor(holdings, card)):
+            number, successors = wristband_number(card), " and ".join(map(wristband_number, one.kept))
+            text = f"Wristband {number} was replaced by {successors}, but still has {wording.money(left_minor)}."
+            remedy = advise(f"To move it, type 'reissue {number}' at a till, or ", at_office(CorrectAmount()))
+            yield Problem("left_on_replaced", Severity.WARNING, number, text, remedy, left_minor)
+
+
+def _left_behind_minor(holdings: Holdings, card: bytes) -> int:
+    if holdings.views.cards.account(card).balance_minor <= 0:
+        return 0
+    statement = wristband_statement(TapReader(holdings).source, card)
+    return statement.owed_minor - statement.held_back_minor
 
 
 def _total(losses: Iterable[Loss]) -> int:

@@ -191,7 +191,8 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
         if len(taps := [txn for txn in branches.facts if txn.operation != MOVED_AWAY]) > 1:
             return LossReason.DOUBLE_SPEND, taps
     if paid_out_minor(account.payouts):
-        return LossReason.PAID_OUT, []
+        by_hand = (one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.PAID_BY_HAND)
+        return LossReason.ADJUSTED if any(by_hand) else LossReason.PAID_OUT, []
     reissues = [txn for txn in account.counted if txn.operation == MOVED_AWAY]
     competing = [txn for branches in account.conflicts for txn in branches.facts if txn.operation != MOVED_AWAY]
     if competing:
