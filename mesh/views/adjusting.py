@@ -141,9 +141,12 @@ class TapSearch:
             night=self._night_of_gap(gap, device),
             gap=gap.extent,
         )
+        cancelled = superseding(account, replace(draft, wristband_minor=0, serial=None, sales_minor=0, top_ups_minor=0))
         if self._is_all_cancelled(gap):
-            draft = replace(draft, wristband_minor=0, serial=None, sales_minor=0, top_ups_minor=0)
-            return UnpostedTaps(superseding(account, draft), None, None, 0)
+            return UnpostedTaps(cancelled, None, None, 0)
+        aborting = self._views.cards.aborting_keys(gap.record.hash)
+        if gap.writes == 1 and any(writer.log_key in aborting for writer in gap.witness.writers):
+            return UnpostedTaps(cancelled, device, Doubt.UNTRUSTED, 0)  # A trusted abort would have left no gap.
         return UnpostedTaps(superseding(account, draft), device, doubt, min(0, max(gap.change_minor, -sales_minor)))
 
     def _is_all_cancelled(self, gap: HistoryGap) -> bool:

@@ -26,7 +26,12 @@ def play(guest, *steps):
     return assert_no_violation(replace(history, layout=replace(history.layout, tills=2, bars=1), steps=steps))
 
 
-@pytest.mark.parametrize("seed", seed_sweep(range(1, 1001), keep=recorded_seeds("books")))
+@pytest.mark.parametrize("seed", recorded_seeds("books"))
+def test_seeds_that_detect_the_mutants(seed):
+    assert_no_violation(draw_history(seed))
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 1001)))
 def test_many_seeds(seed):
     assert_no_violation(draw_history(seed))
 
@@ -40,3 +45,8 @@ def test_wristband_that_only_a_till_has_seen_is_paid(guest):
 def test_cancelled_sales_in_a_row_need_no_decision(guest, cancelled, then):
     story = play(guest, TOP_UP, *[replace(BUY, mishap=MARKS["!"])] * cancelled, BUY, Step(then))
     assert "signs [14200]" in story and "reject" not in story
+
+
+def test_top_up_that_was_returned_after_a_cutoff_is_not_credited():
+    returned = replace(TOP_UP, choice=2, mishap=MARKS["!"])
+    assert "signs [14200]" in play(0, TOP_UP, Step("partition"), returned, BUY, *map(Step, ("lose", "revoke", "find")))

@@ -87,7 +87,8 @@ def search_history(
     for data, record in sorted(ends.items(), key=lambda item: (item[1].seq, item[0])):
         witness, change_minor = best[data], -balance_fall(record, known)
         start, extent, is_exact = _locate(record, known)
-        is_filled, posted_minor = _adjusted(account, record, extent, {one.hash: one.seq for one in logged.values()})
+        open_seq, posted_minor = _adjusted(account, record, extent, {one.hash: one.seq for one in logged.values()})
+        is_aborted = _is_aborted(witness, cards.given_up_by(record.hash))
         is_signed_credit = witness.log_key is not None and data not in logged and change_minor > 0
         yield HistoryGap(
             card=card,
@@ -98,10 +99,10 @@ def search_history(
             change_minor=change_minor,
             is_change_exact=is_exact,
             is_corroborated={start, record} <= {BLANK_WRISTBAND, *corroborated},
-            is_aborted=_is_aborted(witness, cards.given_up_by(record.hash)),
+            is_aborted=is_aborted,
             is_untrusted=data in logged,
             is_disputed=record.hash in disputed or (disputes_all and not is_signed_credit),
-            is_filled=is_filled,
+            is_filled=open_seq > extent.last_seq or (is_aborted and extent.first_seq < open_seq == extent.last_seq),
             posted_minor=posted_minor,
         )
 
@@ -129,8 +130,8 @@ def _locate(record: KnownRecord, known: Collection[KnownRecord]) -> tuple[KnownR
 
 def _adjusted(
     account: WristbandAccount, record: KnownRecord, extent: GapExtent, logged_seqs: Mapping[bytes, int]
-) -> tuple[bool, int]:
-    """Return whether adjustments account for every write of a gap, and the amount of those that end within it."""
+) -> tuple[int, int]:
+    """Return the first write of a gap that no adjustment accounts for, and the amount of those that end within it."""
     spans, posted_minor = [], 0
     for body in (signed.body for signed in account.adjustments):
         if body.gap is not None:
@@ -149,7 +150,7 @@ def _adjusted(
     for first, last in sorted(spans):
         if first <= open_seq <= last:
             open_seq = last + 1
-    return open_seq > extent.last_seq, posted_minor
+    return open_seq, posted_minor
 
 
 def _is_aborted(witness: WitnessedRecord, aborting_keys: Collection[bytes]) -> bool:

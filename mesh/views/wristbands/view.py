@@ -386,6 +386,10 @@ class WristbandsView:
             self._logs.by_number[abort.log].author.log_key for abort in aborts if not self._logs.is_untrusted(abort)
         )
 
+    def aborting_keys(self, written: bytes) -> set[bytes]:
+        """Like :meth:`given_up_by`, but include untrusted aborts."""
+        return {self._logs.by_number[one.log].author.log_key for one in self._state.aborts_by_record.get(written) or ()}
+
     def is_parent_aborted(self, parent: bytes) -> bool:
         """Return True if a trusted abort names the record that a `parent` field refers to. This scans all aborts."""
         return any(is_parent(parent, record) and self.given_up_by(record) for record in self._state.aborts_by_record)

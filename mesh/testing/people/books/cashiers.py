@@ -127,8 +127,8 @@ class Cashiers:
                 paid, change = 0, intent.amount_minor - self.balance(chip)
             writes.append(Write(station.name, change, paid, earlier_attempt=self._abandoned.get(intent.written)))
             self._open[intent.tap_id] = writes[-1]
-        if is_notice(screens[-1], TapNotice.ASK_SERVED):
-            is_written = station.checkout.machine.tap_id in self._open
+        if isinstance(question := screens[-1], Amber) and question.notice is TapNotice.ASK_SERVED:
+            is_written = question.tap_id in self._open
             screens += station.enter(events.Served() if is_written else events.NotServed())
         self._observe(station, screens)
         return screens

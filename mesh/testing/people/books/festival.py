@@ -11,7 +11,7 @@ from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.sign_off import sign_off
 from mesh.testing.people.books.cashiers import Cashiers
-from mesh.testing.people.books.truth import BooksAssertion
+from mesh.testing.people.books.truth import BooksAssertion, shown_writes
 from mesh.testing.people.counter import Counters
 from mesh.testing.people.evening import STEP_S, Step, pick
 from mesh.testing.people.manager import Manager
@@ -71,7 +71,7 @@ class Festival:
             self.cashiers.order(till, chip, order, step.mishap)
 
     def buy(self, step: Step) -> None:
-        """Only a revocation excuses a decline, and only where the taps that the bar knows leave the balance open."""
+        """A bar may decline only a balance that it cannot confirm, after a revocation or a returned top-up."""
         station, chip = self._reader(step), self.chips[step.guest]
         writes, balance = self.cashiers.writes[chip], self.cashiers.balance(chip)
         is_affordable = step.amount <= min(balance, sum(write.paid for write in writes))
@@ -81,7 +81,8 @@ class Festival:
         self.purchases += is_affordable
         if is_affordable and isinstance(screen, Red):
             self.declined += 1
-            if not self._revoked or balance <= certain:
+            has_unpaid_credit = any(write.is_cancelled and write.change > 0 for write in writes)
+            if not (self._revoked or has_unpaid_credit) or balance <= certain:
                 message = f"{station.name} declines {chip.name}: {screen.refusal.explanation}"
                 self.violations.append(Violation(BooksAssertion.GUEST_SERVED, message))
 
@@ -143,12 +144,12 @@ class Festival:
             complete(sign_off(office.as_device(), [station.certificate], SignOffType.LOST))
 
     def decide_missing_taps(self) -> None:
-        """Accept the taps that are in doubt, but reject the gaps of a guest who says that no tap is missing."""
+        """Accept the taps that are in doubt, but reject the gaps of a guest who says that they hide no real tap."""
         drafts = [one.draft for one in self._post_missing_taps("adjust missing-taps", []).undecided]
         doubted = {one.card for one in drafts} - {one.card for one in drafts if one.gap is None}
         for chip in self.chips:
-            card = wristband_id_of(chip.memory)
-            if card in doubted and all(self.survives(write.ended) for write in self.cashiers.writes[chip]):
+            card, writes = wristband_id_of(chip.memory), shown_writes(self.cashiers.writes[chip], self.survives)
+            if card in doubted and all(self.survives(write.ended) for write in writes):
                 told = f"adjust missing-taps --wristband {chip.name} --decide reject"
                 self._post_missing_taps(told, [], Verdict.REJECT, wristband_number(card))
         self._post_missing_taps("adjust missing-taps --decide accept", [], Verdict.ACCEPT)

@@ -6,7 +6,7 @@ wristband, which devices saw them, and which devices have met.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from itertools import groupby
@@ -74,8 +74,8 @@ def proven_change(writes: list[Write], survives: Survives, device: str | None = 
     survives. Two balances show only the sum of the writes between them, so next to a lost write it may stay unknown
     how much a cancelled one took, and which of several devices made which.
     """
-    total = Bounds()
-    for run in _runs([_as_recorded(write, survives) for write in writes], survives):
+    total, shown = Bounds(), [_as_recorded(write, survives) for write in shown_writes(writes, survives)]
+    for _, (*run,) in groupby(shown, lambda write: _has_entry(write, survives)):
         lost = {write.device for write in run if not survives(write.ended)}
         for write in run:
             is_lost, is_wanted = not survives(write.ended), device is None or device in lost
@@ -94,11 +94,11 @@ def _as_recorded(write: Write, survives: Survives) -> Write:
     return write
 
 
-def _runs(writes: list[Write], survives: Survives) -> Iterator[list[Write]]:
-    """Group the writes up to the last surviving balance into those with and without a surviving amount."""
+def shown_writes(writes: list[Write], survives: Survives) -> list[Write]:
+    """Return the writes up to the last balance that survives."""
+    shown = (count for count, one in enumerate(writes, 1) if _has_entry(one, survives) or any(map(survives, one.seen)))
+    return writes[: max(shown, default=0)]
 
-    def has_entry(write: Write) -> bool:
-        return survives(write.ended) and not write.is_cancelled
 
-    shown = (count for count, write in enumerate(writes, 1) if has_entry(write) or any(map(survives, write.seen)))
-    return (list(run) for _, run in groupby(writes[: max(shown, default=0)], has_entry))
+def _has_entry(write: Write, survives: Survives) -> bool:
+    return survives(write.ended) and not write.is_cancelled
