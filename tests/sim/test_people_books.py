@@ -26,8 +26,8 @@ def play(guest, *steps):
     return assert_no_violation(replace(history, layout=replace(history.layout, tills=2, bars=1), steps=steps))
 
 
-@pytest.mark.parametrize("seed", recorded_seeds("books"))
-def test_seeds_that_detect_the_mutants(seed):
+@pytest.mark.parametrize("seed", sorted({325, *recorded_seeds("books")}))
+def test_regression_seeds(seed):
     assert_no_violation(draw_history(seed))
 
 
@@ -44,7 +44,7 @@ def test_wristband_that_only_a_till_has_seen_is_paid(guest):
 @pytest.mark.parametrize(("guest", "cancelled", "then"), [(0, 2, "lose"), (1, 2, "lose"), (0, 3, "reconnect")])
 def test_cancelled_sales_in_a_row_need_no_decision(guest, cancelled, then):
     story = play(guest, TOP_UP, *[replace(BUY, mishap=MARKS["!"])] * cancelled, BUY, Step(then))
-    assert "signs [14200]" in story and "reject" not in story
+    assert "signs [14200]" in story and "adjust cancel" not in story
 
 
 def test_top_up_that_was_returned_after_a_cutoff_is_not_credited():

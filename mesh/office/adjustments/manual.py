@@ -127,12 +127,12 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
 
 
 def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
-    """Cancel a payment by hand, a correction or the expiry of one balance."""
+    """Cancel a payment by hand, a correction or the expiry of one balance, or reject one posted gap."""
     bodies = (signed.body for signed in holdings.views.cards.adjustments())
     if (found := next((one for one in bodies if adjustment_id(one) == wanted_id.strip().lower()), None)) is None:
         raise CannotAdjust(f"no adjustment has the id {wanted_id!r}", option(". 'tapmesh adjust list' shows the ids"))
     number = wristband_number(found.card)
-    if found.posts_taps:
+    if found.reason is Reason.UNTRUSTED_TAP:
         revise = SettleMissingTaps().phrase(page="decide again for that wristband", wristband=number, decide="reject")
         raise CannotAdjust("this adjustment posts taps. To take it back, ", revise)
     if found.reason is Reason.OWN_PURCHASES:

@@ -7,11 +7,12 @@ from typing import Final
 from mesh.core.kinds import Kind, Operation
 from mesh.entries.night_mark import SignOffType
 from mesh.entries.packed_record import MAC_RECORD_BYTES
+from mesh.office.adjustments.manual import plan_cancellation
 from mesh.office.adjustments.missing_taps import plan_missing_taps
-from mesh.office.adjustments.plan import AdjustmentPlan
+from mesh.office.adjustments.plan import AdjustmentPlan, adjustment_id
 from mesh.office.sign_off import sign_off
 from mesh.testing.people.books.cashiers import Cashiers
-from mesh.testing.people.books.truth import BooksAssertion, shown_writes
+from mesh.testing.people.books.truth import BooksAssertion
 from mesh.testing.people.counter import Counters
 from mesh.testing.people.evening import STEP_S, Step, pick
 from mesh.testing.people.manager import Manager
@@ -20,7 +21,6 @@ from mesh.testing.people.truth import Violation, Wristband
 from mesh.testing.people.venue import Venue
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from mesh.views.adjusting import Verdict
-from mesh.views.wristbands.number import wristband_number
 from reader.card import BLANK_SLOT
 from reader.register.last_top_up import find_last_top_up
 from reader.tap.commands import NewOrder
@@ -53,6 +53,9 @@ class Festival:
     def _reader(self, step: Step) -> Station:
         return pick(self.venue.readers, step.device)
 
+    def _chip(self, card: bytes) -> Chip:
+        return next(chip for chip in self.chips if wristband_id_of(chip.memory) == card)
+
     def _till(self, step: Step) -> Station:
         return pick([station for station in self.venue.readers if station.is_till], step.device)
 
@@ -67,8 +70,7 @@ class Festival:
         till = self._till(step)
         if (last := find_last_top_up(till.own_entries())) and (top_up := last.top_up).amount_minor:
             order = NewOrder(Operation.PAYOUT, top_up.amount_minor, card=top_up.record.card, corrects=top_up)
-            (chip,) = (chip for chip in self.chips if wristband_id_of(chip.memory) == order.card)
-            self.cashiers.order(till, chip, order, step.mishap)
+            self.cashiers.order(till, self._chip(order.card), order, step.mishap)
 
     def buy(self, step: Step) -> None:
         """A bar may decline only a balance that it cannot confirm, after a revocation or a returned top-up."""
@@ -139,31 +141,26 @@ class Festival:
 
     def write_off(self, step: Step) -> None:
         office = self.venue.office
-        for station in (one for one in self._lost if one.name not in self._revoked):
-            self._post_missing_taps(f"night write-off '{station.name}'", [station])
-            complete(sign_off(office.as_device(), [station.certificate], SignOffType.LOST))
+        for device in (one.certificate for one in self._lost if one.name not in self._revoked):
+            self._sign(f"night write-off '{device.name}'", plan_missing_taps(office.as_holdings(), [device]))
+            complete(sign_off(office.as_device(), [device], SignOffType.LOST))
 
     def decide_missing_taps(self) -> None:
-        """Accept the taps that are in doubt, but reject the gaps of a guest who says that they hide no real tap."""
-        drafts = [one.draft for one in self._post_missing_taps("adjust missing-taps", []).undecided]
-        doubted = {one.card for one in drafts} - {one.card for one in drafts if one.gap is None}
-        for chip in self.chips:
-            card, writes = wristband_id_of(chip.memory), shown_writes(self.cashiers.writes[chip], self.survives)
-            if card in doubted and all(self.survives(write.ended) for write in writes):
-                told = f"adjust missing-taps --wristband {chip.name} --decide reject"
-                self._post_missing_taps(told, [], Verdict.REJECT, wristband_number(card))
-        self._post_missing_taps("adjust missing-taps --decide accept", [], Verdict.ACCEPT)
+        """Accept the taps that are in doubt, then cancel each such gap in which its guest made no real tap."""
+        office = self.venue.office.as_holdings()
+        self._sign("adjust missing-taps", plan_missing_taps(office))
+        accepted = plan_missing_taps(office, verdict=Verdict.ACCEPT)
+        self._sign("adjust missing-taps --decide accept", accepted)
+        for adjustment in accepted.adjustments:
+            if (gap := adjustment.gap) is not None and adjustment.wristband_minor:
+                writes = self.cashiers.writes[self._chip(adjustment.card)][gap.first_seq - 1 : gap.last_seq]
+                if all(write.is_cancelled and self.survives(write.ended) for write in writes):
+                    self._sign("adjust cancel", plan_cancellation(office, adjustment_id(adjustment)))
 
     def survives(self, moment: int | None) -> bool:
         return self.venue.knowledge.knows(self.venue.office.name, moment)
 
-    def _post_missing_taps(
-        self, told: str, stations: list[Station], verdict: Verdict | None = None, wristband: str | None = None
-    ) -> AdjustmentPlan:
-        plan = plan_missing_taps(
-            self.venue.office.as_holdings(), [one.certificate for one in stations], verdict, wristband
-        )
+    def _sign(self, told: str, plan: AdjustmentPlan) -> None:
         amounts, doubts = [one.amounts[:3] for one in plan.adjustments], [str(one.doubt) for one in plan.undecided]
         self.story.append(f"Office runs {told}: posts {amounts}, leaves {doubts}")
         self.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in plan.entries))
-        return plan

@@ -74,7 +74,7 @@ def proven_change(writes: list[Write], survives: Survives, device: str | None = 
     survives. Two balances show only the sum of the writes between them, so next to a lost write it may stay unknown
     how much a cancelled one took, and which of several devices made which.
     """
-    total, shown = Bounds(), [_as_recorded(write, survives) for write in shown_writes(writes, survives)]
+    total, shown = Bounds(), [_as_recorded(write, survives) for write in _shown_writes(writes, survives)]
     for _, (*run,) in groupby(shown, lambda write: _has_entry(write, survives)):
         lost = {write.device for write in run if not survives(write.ended)}
         for write in run:
@@ -94,7 +94,7 @@ def _as_recorded(write: Write, survives: Survives) -> Write:
     return write
 
 
-def shown_writes(writes: list[Write], survives: Survives) -> list[Write]:
+def _shown_writes(writes: list[Write], survives: Survives) -> list[Write]:
     """Return the writes up to the last balance that survives."""
     shown = (count for count, one in enumerate(writes, 1) if _has_entry(one, survives) or any(map(survives, one.seen)))
     return writes[: max(shown, default=0)]
