@@ -160,7 +160,7 @@ def restore(wristband: str | None, **options: Any) -> None:
 @click.argument("wanted_id", metavar="ID")
 @_signing_options
 def cancel(wanted_id: str, **options: Any) -> None:
-    """Cancel a payment by hand or a correction."""
+    """Cancel a payment by hand, a correction or a posted gap."""
     _sign(partial(plan_cancellation, wanted_id=wanted_id), **options)
 
 

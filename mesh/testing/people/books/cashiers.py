@@ -71,6 +71,8 @@ class Cashiers:
                 self._observe(station, station.enter(events.Cancel()))
                 if answer is not None:
                     notes.append("money kept" if answer == events.Served() else "money returned")
+                    if answer == events.NotServed() and station.last_write and station.last_write.tap_id in self._open:
+                        self._open[station.last_write.tap_id].paid = 0
                     self._observe(station, station.enter(answer))
             else:
                 screen = self._tap(station, chip)

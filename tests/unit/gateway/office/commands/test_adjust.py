@@ -141,8 +141,9 @@ def test_manager_decides_on_a_stolen_tills_taps(event, has_arrived, verdict, bal
 def test_decision_about_one_wristband_can_be_revised(event):
     event.sell_unseen(30_00)
     event.command("night", "write-off", "Bar A")
-    assert "--decide reject" in event.command("adjust", "cancel", event.listed()[0]["id"], code=2)
-    for verdict, balance in (("reject", 199_00), ("accept", 169_00)):
+    event.command("adjust", "cancel", event.listed()[0]["id"])
+    assert event.balance() == 199_00
+    for verdict, balance in (("accept", 169_00), ("reject", 199_00)):
         event.command("adjust", "missing-taps", "--wristband", event.number, "--decide", verdict)
         assert event.balance() == balance
 
