@@ -5,6 +5,7 @@ What the records prove is drafted as it stands. Anything else has a :class:`Doub
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -13,7 +14,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
 from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.night_mark import SignOffType
-from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import decode_record
 from mesh.views.device_views import DeviceViews
 from mesh.views.membership.returns import may_have_mac_key
@@ -25,6 +26,7 @@ from mesh.views.wristbands.adjustments import superseding
 from mesh.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.views.wristbands.losses import suspense_transactions
 from mesh.views.wristbands.overview import scan_wristbands
+from mesh.views.wristbands.statement import direct_amounts
 from mesh.views.wristbands.witnesses import WriterProof
 
 
@@ -113,41 +115,74 @@ class TapSearch:
         account = cards.account(card)
         posted = {signed.body.subject for signed in account.adjustments}
         credit_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
+        synced_minor = sum(txn.amount_minor for txn in account.counted if txn.operation == CORRECTED)
+        shortfall_minor = sum(direct_amounts(account)) - synced_minor
         for gap in search_history(cards, card, self._source.witnesses(card)):
             is_wanted = not gap.is_filled or (with_posted and gap.record.hash in posted)
+            shortfall_minor -= gap.change_minor if gap.is_cancelled else 0
+            is_sync = _may_sync_balance(gap, shortfall_minor)
             if is_wanted and not (gap.is_cancelled or gap.is_untrusted):
-                yield (found := self._of_gap(account, gap, credit_minor))
-                credit_minor -= max(0, found.draft.top_ups_minor)
+                for found in self._of_gap(_without_credit(gap) if is_sync else gap, credit_minor):
+                    credit_minor -= max(0, found.draft.top_ups_minor)
+                    yield replace(found, draft=superseding(account, found.draft))
+            shortfall_minor = 0 if is_sync else shortfall_minor
         for txn in suspense_transactions(account, set(filter(cards.is_aborted, account.uncounted))):
             if with_posted or txn.written not in posted:
                 yield self._of_untrusted(card, account, txn)
 
-    def _of_gap(self, account: WristbandAccount, gap: HistoryGap, credit_minor: int) -> UnpostedTaps:
+    def _of_gap(self, gap: HistoryGap, credit_minor: int) -> Iterator[UnpostedTaps]:
         doubt = self._doubt(gap)
         # A device that has aborted the last write still has its log, so another one made the earlier writes.
         writers = gap.witness.writers if not gap.is_aborted else self._lost_devices()
         device = max(writers, key=lambda one: (one.serial in self._named, one.serial in self._given_up), default=None)
         if doubt is not None and self._bar is not None:
             device = self._bar
-        sales_minor, top_ups_minor = _split(gap, SELLING if device is None else device.roles, credit_minor)
-        draft = ManagerAdjustment(
+        roles, aborting = SELLING if device is None else device.roles, self._views.cards.aborting_keys(gap.record.hash)
+        sales_minor, top_ups_minor = _split(gap, roles | self._other_roles(gap), credit_minor)
+        if self._is_all_cancelled(gap):
+            yield UnpostedTaps(self._draft(gap, None, 0, 0), None, None, 0)
+        elif gap.writes == 1 and any(writer.log_key in aborting for writer in gap.witness.writers):
+            yield UnpostedTaps(self._draft(gap, None, 0, 0), device, Doubt.UNTRUSTED, 0)  # Its abort is untrusted.
+        elif (top_ups_minor and Role.TILL not in roles) or (sales_minor and Role.READER not in roles):
+            for role, amounts in ((Role.READER, (sales_minor, 0)), (Role.TILL, (0, top_ups_minor))):
+                draft = self._draft(gap, device, *amounts) if role in roles else self._draft_other(gap, role, *amounts)
+                yield UnpostedTaps(draft, device, doubt or Doubt.UNKNOWN_WRITER, -draft.sales_minor)
+        else:
+            draft = self._draft(gap, device, sales_minor, top_ups_minor)
+            yield UnpostedTaps(draft, device, doubt, min(0, max(gap.change_minor, -sales_minor)))
+            if any(one.body.subject == _second_subject(gap) for one in self._views.cards.account(gap.card).adjustments):
+                yield UnpostedTaps(replace(draft.cancelled(), subject=_second_subject(gap)), device, doubt, 0)
+
+    def _draft(
+        self, gap: HistoryGap, device: DeviceCertificate | None, sales_minor: int, top_ups_minor: int
+    ) -> ManagerAdjustment:
+        change_minor = top_ups_minor - sales_minor
+        return ManagerAdjustment(
             reason=Reason.MISSING_TAPS,
             subject=gap.record.hash,
             card=gap.card,
-            wristband_minor=max(0, gap.change_minor) if gap.is_disputed else gap.change_minor,
+            wristband_minor=max(0, change_minor) if gap.is_disputed else change_minor,
             serial=None if device is None else device.serial,
             sales_minor=sales_minor,
             top_ups_minor=top_ups_minor,
             night=self._night_of_gap(gap, device),
             gap=gap.extent,
         )
-        cancelled = superseding(account, replace(draft, wristband_minor=0, serial=None, sales_minor=0, top_ups_minor=0))
-        if self._is_all_cancelled(gap):
-            return UnpostedTaps(cancelled, None, None, 0)
-        aborting = self._views.cards.aborting_keys(gap.record.hash)
-        if gap.writes == 1 and any(writer.log_key in aborting for writer in gap.witness.writers):
-            return UnpostedTaps(cancelled, device, Doubt.UNTRUSTED, 0)  # A trusted abort would have left no gap.
-        return UnpostedTaps(superseding(account, draft), device, doubt, min(0, max(gap.change_minor, -sales_minor)))
+
+    def _draft_other(self, gap: HistoryGap, role: Role, sales_minor: int, top_ups_minor: int) -> ManagerAdjustment:
+        """Draft the part of a gap that its last writer cannot have made. It covers only the earlier writes."""
+        lost = {device.log_key: device for device in self._lost_devices() if role in device.roles}
+        draft = self._draft(gap, next(iter(lost.values())) if len(lost) == 1 else None, sales_minor, top_ups_minor)
+        return replace(draft, subject=_second_subject(gap))
+
+    def _other_roles(self, gap: HistoryGap) -> set[Role]:
+        """Return the roles of the devices that may have made a gap's earlier writes."""
+        if gap.writes == 1:
+            return set()
+        roles = {role for device in self._lost_devices() for role in device.roles}
+        if gap.change_minor > 0:
+            return roles | {Role.TILL}
+        return roles if gap.record.balance else set()
 
     def _is_all_cancelled(self, gap: HistoryGap) -> bool:
         """Return True if the gap is a run of aborted writes. Its record identifies only the last two of them."""
@@ -214,3 +249,20 @@ def _split(gap: HistoryGap, roles: Collection[Role], credit_minor: int) -> tuple
     if top_ups_minor is None:
         top_ups_minor = max(0, change_minor, credit_minor if gap.writes > 1 else 0)
     return top_ups_minor - change_minor, top_ups_minor
+
+
+def _second_subject(gap: HistoryGap) -> bytes:
+    return hashlib.sha256(gap.record.hash).digest()[:HASH_PREFIX_BYTES]
+
+
+def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
+    """Return True if a till credited exactly what the chip lacked of its account, which moves no money."""
+    is_at_till = any(Role.TILL in writer.roles for writer in gap.witness.writers)
+    return is_at_till and not gap.is_cancelled and gap.amounts.credited_minor == shortfall_minor > 0
+
+
+def _without_credit(gap: HistoryGap) -> HistoryGap:
+    change_minor = gap.change_minor - (gap.amounts.credited_minor or 0)
+    return replace(
+        gap, amounts=replace(gap.amounts, credited_minor=0), change_minor=change_minor, is_change_exact=False
+    )

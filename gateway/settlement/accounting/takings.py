@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from gateway.settlement.accounting.results import DeviceSales
 from mesh.core.certificate import DeviceCertificate
-from mesh.entries.manager_adjustment import ManagerAdjustment
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.till import ClosingTotals
 from mesh.views.device_views import DeviceViews
@@ -96,8 +96,10 @@ class TakingsReport:
             takings = self.adjusted[None if device is None else device.serial]
             takings.sold_minor += max(0, one.sales_minor)
             takings.refunded_minor += max(0, -one.sales_minor)
-            takings.topped_up_minor += max(0, one.top_ups_minor)
-            takings.paid_out_minor += max(0, -one.top_ups_minor)
+            if one.top_ups_minor > 0 or one.reason is Reason.CORRECTION:
+                takings.topped_up_minor += one.top_ups_minor
+            else:
+                takings.paid_out_minor -= one.top_ups_minor
             if one.sales_minor:
                 self.products.by_name[ADJUSTED_LABEL].add(0, one.sales_minor, None)
                 self.products.by_rate[None].add(0, one.sales_minor, None)

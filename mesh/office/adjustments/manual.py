@@ -29,6 +29,7 @@ class PartyType(StrEnum):
     VENUE = "venue"
     WRISTBAND = "wristband"
     BAR = "bar"
+    TILL = "till"
     TRADER = "trader"
 
 
@@ -38,10 +39,10 @@ class Party(NamedTuple):
 
 
 def parse_party(text: str) -> Party:
-    """Parse `venue`, `wristband:NUMBER`, `bar:NAME` or `trader:NAME`."""
+    """Parse `venue`, `wristband:NUMBER`, `bar:NAME`, `till:NAME` or `trader:NAME`."""
     prefix, _, name = (part.strip() for part in text.partition(":"))
     if prefix.lower() not in set(PartyType):
-        raise CannotAdjust(f"{text!r} must be venue, wristband:NUMBER, bar:NAME or trader:NAME")
+        raise CannotAdjust(f"{text!r} must be venue, wristband:NUMBER, bar:NAME, till:NAME or trader:NAME")
     party = Party(PartyType(prefix.lower()), name)
     if party.type is PartyType.VENUE and name:
         raise CannotAdjust(f"the venue has no name. Is {name!r} a wristband, a bar or a trader?")
@@ -59,23 +60,29 @@ def plan_payment(holdings: Holdings, wristband: str, amount: str, note: str) -> 
         wristband_minor=-_parse_amount(holdings, amount),
         note=note,
     )
-    return _plan(holdings, draft, None)
+    return _plan(holdings, [draft], None)
 
 
 def plan_correction(
     holdings: Holdings, amount: str, source: Party, target: Party, note: str, night: int | None = None
 ) -> AdjustmentPlan:
     """Move an amount from one party to another."""
-    if source.type is target.type:
+    types = {source.type, target.type}
+    if types <= {PartyType.BAR, PartyType.TILL} or types in ({PartyType.VENUE}, {PartyType.TRADER}):
         raise CannotAdjust(
-            "choose two different kinds of party. Between two wristbands, bars or traders, make two corrections "
-            "through the venue"
+            "choose two different kinds of party. Between two devices or two traders, make two corrections through "
+            "the venue"
         )
     if not note.strip():
         raise CannotAdjust("a correction needs a note that gives its reason")
-    amount_minor, draft = _parse_amount(holdings, amount), ManagerAdjustment(reason=Reason.CORRECTION, subject=b"")
-    draft = _credit(holdings, _credit(holdings, draft, source, -amount_minor), target, amount_minor)
-    return _plan(holdings, replace(draft, note=note), night)
+    amount_minor = _parse_amount(holdings, amount)
+    empty = ManagerAdjustment(reason=Reason.CORRECTION, subject=b"", note=note)
+    debit = _credit(holdings, empty, source, -amount_minor)
+    if types != {PartyType.WRISTBAND}:
+        return _plan(holdings, [_credit(holdings, debit, target, amount_minor)], night)
+    if (credit := _credit(holdings, empty, target, amount_minor)).card == debit.card:
+        raise CannotAdjust("choose two different wristbands")
+    return _plan(holdings, [debit, credit], night)
 
 
 def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_minor: int) -> ManagerAdjustment:
@@ -90,11 +97,16 @@ def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_m
         case PartyType.TRADER:
             return replace(draft, trader=TraderBook.read(holdings).find(party.name).name, trader_minor=amount_minor)
         case PartyType.BAR:
-            bars = find_registers([one for one in views.devices.all() if one.roles & SELLING], [party.name])
-            if len(fingerprints := sorted({bar.fingerprint for bar in bars})) > 1:
-                listed = ", ".join(fingerprints)
-                raise CannotAdjust(f"several devices were named {party.name!r}. Give one's fingerprint: {listed}")
-            return replace(draft, serial=bars[-1].serial, sales_minor=amount_minor)
+            return replace(draft, serial=_find_serial(holdings, party.name), sales_minor=amount_minor)
+        case PartyType.TILL:
+            return replace(draft, serial=_find_serial(holdings, party.name), top_ups_minor=-amount_minor)
+
+
+def _find_serial(holdings: Holdings, name: str) -> int:
+    found = find_registers([one for one in holdings.views.devices.all() if one.roles & SELLING], [name])
+    if len(fingerprints := sorted({one.fingerprint for one in found})) > 1:
+        raise CannotAdjust(f"several devices were named {name!r}. Give one's fingerprint: {', '.join(fingerprints)}")
+    return found[-1].serial
 
 
 def _parse_amount(holdings: Holdings, amount: str) -> int:
@@ -103,15 +115,16 @@ def _parse_amount(holdings: Holdings, amount: str) -> int:
     return amount_minor
 
 
-def _plan(holdings: Holdings, draft: ManagerAdjustment, night: int | None) -> AdjustmentPlan:
+def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None) -> AdjustmentPlan:
     """The subject derives from the request, so that it counts once if two offices, or a restored one, repeat it."""
-    check_reason(draft.note)
+    check_reason(drafts[0].note)
     nights = find_nights(holdings.views)
-    subject = hashlib.sha256(replace(draft, night=night or 0).encode()).digest()[:HASH_PREFIX_BYTES]
+    request = b"".join(replace(draft, night=night or 0).encode() for draft in drafts)
+    subject = hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES]
     number = (current_night(nights) if night is None else select_night(nights, night)).number
-    plan = make_plan(holdings.views, [replace(draft, subject=subject, night=number)])
-    notes = _check_balance(holdings, draft.card, draft.wristband_minor) if plan.adjustments else [_REPEATED]
-    return replace(plan, notes=notes)
+    plan = make_plan(holdings.views, [replace(draft, subject=subject, night=number) for draft in drafts])
+    notes = [note for one in plan.adjustments for note in _check_balance(holdings, one.card, one.wristband_minor)]
+    return replace(plan, notes=notes if plan.adjustments else [_REPEATED])
 
 
 def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[str]:
@@ -128,7 +141,7 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
 
 def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
     """Cancel a payment by hand, a correction or the expiry of one balance, or reject one posted gap."""
-    bodies = (signed.body for signed in holdings.views.cards.adjustments())
+    bodies = [signed.body for signed in holdings.views.cards.adjustments()]
     if (found := next((one for one in bodies if adjustment_id(one) == wanted_id.strip().lower()), None)) is None:
         raise CannotAdjust(f"no adjustment has the id {wanted_id!r}", option(". 'tapmesh adjust list' shows the ids"))
     number = wristband_number(found.card)
@@ -137,7 +150,8 @@ def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
         raise CannotAdjust("this adjustment posts taps. To take it back, ", revise)
     if found.reason is Reason.OWN_PURCHASES:
         raise CannotAdjust("this charge belongs to a case. To change it, ", ShowCase())
-    notes = _check_balance(holdings, found.card, -found.wristband_minor)
+    parts = [one for one in bodies if one.subject == found.subject] if found.reason is Reason.CORRECTION else [found]
+    notes = [note for one in parts for note in _check_balance(holdings, one.card, -one.wristband_minor)]
     amount = event_config(holdings.views).currency.format(max(map(abs, found.amounts)))
     summary = f"This cancels the adjustment of {amount}." if any(found.amounts) else "It was already cancelled."
-    return make_plan(holdings.views, [found.cancelled()], notes=[summary, *notes])
+    return make_plan(holdings.views, [one.cancelled() for one in parts], notes=[summary, *notes])

@@ -57,7 +57,8 @@ def make_plan(
     adjustments = []
     for draft in drafts:
         account = views.cards.account(draft.card)
-        if all(replace(one.body, number=draft.number, night=draft.night) != draft for one in account.adjustments):
+        bodies = (replace(one.body, number=draft.number) for one in account.adjustments)
+        if all(draft != (one if one.posts_taps else replace(one, night=draft.night)) for one in bodies):
             adjustments.append(superseding(account, draft))
     labels = register_labels(views.devices.all())
     return AdjustmentPlan(event_config(views).currency, labels, adjustments, undecided, notes)

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.rules import RULES_ACCOUNTS, RULES_LATEST
 from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.store import REPLICA_FILE
@@ -17,7 +17,7 @@ from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.processes.programs import unwrap
-from tests.support.settlement.trader_event import TraderEvent
+from tests.support.settlement.trader_event import Stall, TraderEvent
 
 
 class Mishap(TraderEvent):
@@ -118,6 +118,30 @@ def test_gap_of_two_lost_devices_needs_a_decision_and_reopens_when_one_is_found(
     assert event.books() == (162_00, 0, 30_00)
 
 
+@pytest.mark.parametrize("found", ["till", "reader"])
+def test_dead_tills_top_up_is_not_charged_to_a_dead_reader(event, found):
+    reader = Stall(event, "Cart", event.venue.device("Cart", Role.READER))
+    event.late.add(reader)
+    event.run("assign", "Crepes", "Cart")
+    event.guest.top_up(event.dead.log, 50_00)
+    event.guest.sell(reader.log, 20_00)
+    event.guest.sell(event.till.log, 100)
+    assert "Another device could have made them" in event.command("night", "write-off", "Cart")
+    event.command("night", "write-off", "Bar A")
+    for _ in range(2):
+        event.command("adjust", "missing-taps", "--decide=accept")
+        assert (event.balance(), event.due()) == (229_00, {"Tacos": -50_00, "Crepes": 20_00})
+        event.late.discard(reader if found == "reader" else event.dead)
+
+
+def test_dead_tills_correction_of_the_chip_is_no_top_up(event):
+    event.command("adjust", "correct", "10", f"--to=wristband:{event.number}", "--note=goodwill")
+    event.guest.reissue(event.dead.log, event.guest, 10_00)
+    event.sell_unseen(30_00)
+    event.command("adjust", "missing-taps", "Bar A", "--decide=accept")
+    assert event.books() == (179_00, 0, 30_00)
+
+
 def test_device_in_service_is_not_posted_unless_it_is_named(event):
     event.sell_unseen(30_00)
     printed = event.command("adjust", "missing-taps", "--decide=reject")
@@ -189,6 +213,26 @@ def test_payments_and_corrections_count_once_and_can_be_cancelled(event):
     assert (event.listed(), event.books()) == ([], (200_00, 0, 0))
 
 
+def test_mistyped_top_up_is_taken_from_the_money_paid_in(event):
+    event.command("adjust", "correct", "180", f"--from=wristband:{event.number}", "--to=till:Till", "--note=typo")
+    assert event.books() == (20_00, 0, 0)
+    summary = json.loads(tapmesh("settlement", "summary", "--dir", event.ledger, "--json"))
+    assert (summary["paid_in_minor"], summary["lost_minor"]) == (20_00, 0)
+
+
+def test_money_left_on_a_replaced_wristband_is_reported_and_moved(event):
+    def report():
+        return unwrap(tapmesh("night", event.home / "manager", code=6))
+
+    new = Wristband(event.venue, 2)
+    new.reissue(event.till.log, event.guest, 160_00)
+    parties = f"--from=wristband:{event.number}", f"--to=wristband:{new.card.hex()}"
+    event.command("adjust", "correct", "40", *parties, "--note=rest")
+    assert (event.balance(), event.books(), "still has" in report()) == (0, (200_00, 0, 0), False)
+    event.command("adjust", "cancel", event.listed()[0]["id"])
+    assert event.listed() == [] and "still has EUR 40.00" in report()
+
+
 def test_bad_requests_sign_nothing(event):
     for cause, *words in (
         ("has only EUR 200.00", "paid", event.number, "200.01"),
@@ -205,14 +249,21 @@ def test_bad_requests_sign_nothing(event):
 
 
 def test_only_unclaimed_balances_expire(event, tmp_path):
-    Wristband(event.venue, 2).issue(event.till.log, 8_00)
-    event.logs.append(acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0)))
+    band = Wristband(event.venue, 2)
+    band.issue(event.till.log, 11_00)
+    event.logs.append(settled := acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0)))
     event.command("night", "write-off", "Till", "Bar A", "Bar B")
     event.command("night", "end-event")
     (tmp_path / "claims.csv").write_text(f"wristband,name,iban\n{event.number},Ann,{IBAN}", "utf-8")
     tapmesh("payouts", "import", tmp_path / "claims.csv", "--venue", event.home)
     assert "EUR 200.00 stays owed" in event.command("adjust", "expire")
     assert event.books() == (200_00, 0, 0)
+    band.sell(event.other.log, 3_00)
+    event.logs[event.logs.index(settled)] = acknowledgements(
+        event.venue, *((log, log.head_seq, 0) for log in (event.till.log, event.other.log))
+    )
+    event.command("night", "write-off", "Bar B")
+    event.command("adjust", "expire")
     assert "restores EUR 8.00" in event.command("adjust", "restore")
     assert event.books() == (208_00, 0, 0)
 

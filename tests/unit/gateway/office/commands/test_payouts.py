@@ -258,6 +258,10 @@ def test_original_office_asks_for_earlier_runs_if_another_ledger_acknowledged_th
     store_logs(ended.venue / "manager", acknowledgements(ended.event.venue, *heads))
     assert "--earlier-runs" in ended.export(code=2)
     assert "Submit each file" in ended.export("--earlier-runs=none")
+    (answer,) = ended.venue.glob("runs-checked-*")
+    answer.unlink()
+    assert "exported before" in ended.export(ended.json("list")["runs"][0]["run"], "--earlier-runs=none")
+    assert not answer.exists(), "repeating an old run says nothing about later ones"
 
 
 def test_allowing_missing_taps_posts_and_pays_a_lost_tills_top_up(desk, monkeypatch):
