@@ -27,7 +27,7 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash
 from mesh.errors import PeerError
 from mesh.replication.trust import TrustView
-from mesh.views.wristbands.account import ConflictBranches, SignedAdjustment, WristbandAccount
+from mesh.views.wristbands.account import ConflictBranches, SignedAdjustment, SignedTopUpCredit, WristbandAccount
 from mesh.views.wristbands.accounting import Aborts, apply_rules
 from mesh.views.wristbands.claims import decision_claim, decode_manager_claim
 from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
@@ -277,6 +277,14 @@ class WristbandsView:
     def adjustments(self) -> list[SignedAdjustment]:
         """Return all adjustments in effect, including those that name no wristband."""
         return [signed for card in sorted(self._state.claims) for signed in self.account(card).adjustments]
+
+    def top_up_credits(self) -> list[tuple[SignedTopUpCredit, int]]:
+        """Return the top-up credits that nothing supersedes, each with the amount that it still grants."""
+        return [
+            (signed, sum(one.amount_minor for one in account.borne if one.entry_id == signed.entry_id))
+            for account in map(self.account, sorted(self._state.claims))
+            for signed in account.top_up_credits
+        ]
 
     def _requires_corroboration(self) -> bool:
         """Return True if the rules of :mod:`mesh.views.wristbands.uncorroborated` are enabled and could matter."""
