@@ -62,7 +62,8 @@ def in_effect(
 ) -> list[Adjustment]:
     """Select among one wristband's trusted adjustments, which must be sorted by entry id.
 
-    `taps` are all its stored taps, `suspense` has (wristband, written record) pairs, and `aborted` has records.
+    `taps` are all its stored taps, `suspense` has (wristband, written record) pairs, and `aborted` has records and
+    tap ids.
     """
     latest: dict[tuple[int, bytes], Adjustment] = {}
     for one in sorted(signed, key=lambda one: (-one.number, abs(one.balance) if one.reason == OWN_PURCHASES else 0)):
@@ -71,15 +72,22 @@ def in_effect(
     for one in latest.values():
         written = (tap.written for tap in taps if tap.written.wristband == one.wristband)
         has_arrived = any(one.covers(name(record), seq(record)) for record in written)
+        has_arrived |= is_unfinished(one) and any(tap.id == one.subject for tap in taps)
         is_aborted = one.gap and one.gap[0] == one.gap[1] and one.subject in aborted
         has_left_suspense = one.reason == UNTRUSTED_TAP and (one.wristband, one.subject) not in suspense
         if not (has_arrived or is_aborted or has_left_suspense):
             standing.append(one)
+    tills = {one.serial for one in standing if one.gap and not is_unfinished(one) and one.top_ups > 0}
     return [
         one
         for one in standing
         if not (one.gap and any(other is not one and other.covers(one.subject, one.gap[1]) for other in standing))
+        and not (is_unfinished(one) and one.serial in tills)
     ]
+
+
+def is_unfinished(one: Adjustment) -> bool:
+    return bool(one.gap) and one.gap[1] == 0 and not one.gap[2]
 
 
 def forgive(

@@ -307,6 +307,7 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
 def apply_adjustments(ledger: Ledger, histories: dict[bytes, History], claims: Claims, aborts: Aborts) -> None:
     """Post the managers' adjustments that are in effect (rules 5)."""
     by_wristband, aborted = defaultdict(list), {record[:16] for record, keys in aborts.by_record.items() if keys}
+    aborted |= {tap_id for (_, tap_id), entries in aborts.by_tap.items() if entries}
     for one in claims.adjustments:
         by_wristband[one.wristband].append(one)
     for wristband, signed in by_wristband.items():

@@ -53,6 +53,10 @@ class GapExtent(NamedTuple):
     others: tuple[bytes, ...] = ()
 
 
+UNFINISHED_TOP_UP: Final = GapExtent(0, 0)
+"""The gap of a torn top-up whose record is unknown. No record has this counter, and the subject is the tap id."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ManagerAdjustment:
     """Each amount may be negative. The venue bears or gains their difference, :attr:`venue_cost_minor`."""

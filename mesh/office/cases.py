@@ -165,7 +165,8 @@ def _find_former_till(venue: Path, views: DeviceViews, name: str) -> DeviceCerti
     if not former:
         raise CannotResolve(
             f"{tills[0].name} is still in service, so the top-up may still sync. If its data is lost, first retire it "
-            "with 'tapmesh venue retire', or revoke it if it was stolen"
+            "with 'tapmesh venue retire', or revoke it if it was stolen. If the top-up was interrupted, close the "
+            "night at that till, and follow the night report"
         )
     if len(former) > 1:
         fingerprints = ", ".join(till.fingerprint for till in former)

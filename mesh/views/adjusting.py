@@ -12,7 +12,7 @@ from enum import StrEnum
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.entries.night_mark import SignOffType
 from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import decode_record
@@ -21,6 +21,7 @@ from mesh.views.membership.returns import may_have_mac_key
 from mesh.views.missing_taps import ReadEntry, wristband_source
 from mesh.views.night.nights import find_nights
 from mesh.views.night.scope import NightIndex
+from mesh.views.unfinished_top_ups import UnfinishedTopUp, unfinished_top_ups
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.adjustments import superseding
 from mesh.views.wristbands.gap_search import HistoryGap, search_history
@@ -36,6 +37,7 @@ class Doubt(StrEnum):
     UNTRUSTED = "untrusted"
     UNKNOWN_WRITER = "unknown_writer"
     UNKNOWN_AMOUNT = "unknown_amount"
+    UNFINISHED = "unfinished"
 
 
 class Verdict(StrEnum):
@@ -47,7 +49,7 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class UnpostedTaps:
-    """A gap, or a tap in suspense. `draft` believes the records."""
+    """A gap, a tap in suspense, or an unfinished top-up. `draft` believes the records."""
 
     draft: ManagerAdjustment
     device: DeviceCertificate | None
@@ -105,10 +107,14 @@ class TapSearch:
 
     def find(self, cards: Iterable[bytes] | None = None, *, with_posted: bool = False) -> list[UnpostedTaps]:
         """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
+        unfinished = list(unfinished_top_ups(self._views, with_posted=with_posted))
         if cards is None:
             overview = scan_wristbands(self._views.tables, self._views.trust, {})
             cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.cards()}
-        return [found for card in sorted(cards) for found in self._search(card, with_posted=with_posted)]
+            cards |= {one.tap.card for one in unfinished}
+        wanted = set(cards)
+        found = [one for card in sorted(wanted) for one in self._search(card, with_posted=with_posted)]
+        return found + [self._of_unfinished(one) for one in unfinished if one.tap.card in wanted]
 
     def _search(self, card: bytes, *, with_posted: bool) -> Iterator[UnpostedTaps]:
         cards = self._views.cards
@@ -222,6 +228,20 @@ class TapSearch:
 
     def _night_of(self, txn: Transaction) -> int:
         return self._index.night_of(self._log_ids[txn.log], txn.seq)
+
+    def _of_unfinished(self, top_up: UnfinishedTopUp) -> UnpostedTaps:
+        till, tap, money = top_up
+        draft = ManagerAdjustment(
+            reason=Reason.MISSING_TAPS,
+            subject=tap.tap_id,
+            card=tap.card,
+            wristband_minor=tap.amount_minor,
+            serial=till.serial,
+            top_ups_minor=tap.amount_minor,
+            night=self._index.night_of(money.log_id, money.seq) if money and money.seq else self._index.newest,
+            gap=UNFINISHED_TOP_UP,
+        )
+        return UnpostedTaps(superseding(self._views.cards.account(tap.card), draft), till, Doubt.UNFINISHED, 0)
 
     def _of_untrusted(self, card: bytes, account: WristbandAccount, txn: Transaction) -> UnpostedTaps:
         serial = self._views.trust.author(self._log_ids[txn.log])

@@ -37,7 +37,7 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
 
 
 def _deduction(account: MiniStatement, currency: Currency) -> str:
-    return _("The organiser has deducted {amount}.").format(amount=currency.format(account.deducted_minor))
+    return _("{amount} was deducted or cancelled.").format(amount=currency.format(account.deducted_minor))
 
 
 def table(account: MiniStatement, currency: Currency) -> tuple[tuple[str, str, str, str], ...]:

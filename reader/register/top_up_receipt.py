@@ -33,13 +33,14 @@ from reader.register.print_queue import PrintQueue, ReportJob
 from reader.register.receipt import ReceiptRow, Translate, wrap_row
 from reader.register.receipt_issuer import letterhead
 from reader.register.reply import SHEET_S, RegisterReply
+from reader.wristbands.account_usage import deduction_at
 
 _CODE: Final = _("Access code {code}")
 _PRINT_OFFER: Final = (_("Print"), "print topup")
 
 
 def receipt_lines(
-    top_up: RecordedTopUp, currency: Currency, translate: Translate, refund_due_minor: int = 0
+    top_up: RecordedTopUp, currency: Currency, translate: Translate, refund_due_minor: int = 0, deducted_minor: int = 0
 ) -> list[tuple[str, str]]:
     """Return the lines below the letterhead, each as a text and an amount, which may be empty.
 
@@ -54,7 +55,7 @@ def receipt_lines(
         *([(_("Rounding"), rounding_minor)] if rounding_minor else []),
         (HANDLERS[top_up.payment.method].label, top_up.amount_minor + rounding_minor + refund_due_minor),
         *([(_("Card refunds still due"), refund_due_minor)] if refund_due_minor else []),
-        (_("New balance"), top_up.record.balance),
+        (_("New balance"), top_up.record.balance - deducted_minor),
         (_("Keep this receipt: you need the number if you lose your wristband."), None),
         (_("Not a VAT receipt."), None),
     ]
@@ -124,8 +125,10 @@ class TopUpReceipts:
         origin = certificate.name, format_local_time(last.top_up.time_ms)
         with self._device.views.changing:
             due = self._device.views.card_refunds.due(certificate.serial)
+            deducted = deduction_at(self._device.views.cards, last.top_up.record)
         due_minor = sum(refund.amount_minor for _time_ms, refund in due if refund.void in last.corrections)
-        return [*((text, "") for text in origin), *receipt_lines(last.top_up, self._currency(), translate, due_minor)]
+        lines = receipt_lines(last.top_up, self._currency(), translate, due_minor, deducted)
+        return [*((text, "") for text in origin), *lines]
 
 
 def _last_wristband(entries: Iterable[Entry]) -> bytes | None:

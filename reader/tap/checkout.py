@@ -49,7 +49,7 @@ from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.tap.recovery import ReturnedEntries, apply_returned_entries, ask_about_card_refund, is_at_rest
 from reader.tap.state import order_notice
-from reader.tap.torn_credits import find_credit_of_replaced, post_read_credit
+from reader.tap.torn_credits import drop_credited_top_up, find_credit_of_replaced, post_read_credit
 from reader.tap.venue_views import inspect_wristband
 from reader.wristbands.authorisation import AuthorisingDevice, PresentedWristband
 from reader.wristbands.offline_limits import OnlineCheckState
@@ -186,6 +186,9 @@ class Checkout:
         """Apply an event and queue its effects. Raise `UnexpectedTapEvent` if the phase does not allow it."""
         if isinstance(event, events.WristbandRead) and is_confirmed_by_tap(self.machine, self._now_us()):
             self.handle(events.CardCharged())
+        if isinstance(event, events.WristbandRead) and event.presented.settlement.credited_top_ups:
+            self.machine, effects = drop_credited_top_up(self.machine, event.presented, self.context())
+            self.pending += effects
         before = self.machine
         if before.partial is not None and before.partial.order.top_up is not None:
             self._seen_orders.add(before.partial.order.nonce)
@@ -218,7 +221,11 @@ class Checkout:
     def context(self) -> TapContext:
         venue, device = self._venue, AuthorisingDevice(self._identity.roles, self._key_id)
         lookups = (venue.name_of, venue.account_of, self._storage_obstacle, venue.voucher_uses)
-        return TapContext(self._now_us(), venue.terms(), device, *lookups, self._standing_after)
+        return TapContext(self._now_us(), venue.terms(), device, *lookups, self._standing_after, self._usable_after)
+
+    def _usable_after(self, intent: Intent) -> int:
+        read = record_of(intent.witness) if intent.witness else None
+        return self._venue.usable_after(read, record_of(intent.written))
 
     def _standing_after(self, intent: Intent) -> WristbandStanding:
         return self._venue.standing(

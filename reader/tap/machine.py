@@ -38,7 +38,7 @@ from mesh.entries.wristband_record import WristbandRecord
 from mesh.errors import LocalError
 from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
-from reader.card import BlankWristband, ValidWristband, record_of
+from reader.card import BlankWristband, ValidWristband
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.operations import CREDIT, TOP_UP_VOID, TOP_UPS, Handover
 from reader.orders.order import CheckoutOrder
@@ -170,8 +170,9 @@ def _on_action_done(state: TapState, event: events.Event, context: TapContext) -
         case Writing(intent=intent, slot=slot, began_us=began), events.SlotWritten():
             return replace(state, phase=phases.ReadingBack(intent, began)), (events.ReadBack(slot),)
         case phases.ReadingBack(intent=intent, began_us=began), events.SlotRead(data=data) if data == intent.written:
-            is_committed = intent in state.committed_intents
-            return _show_paid(state, intent, None) if is_committed else _commit(state, intent, began, None, context)
+            if intent in state.committed_intents:
+                return _show_paid(state, intent, None, context)
+            return _commit(state, intent, began, None, context)
         case (
             (Writing(intent=intent) | phases.ReadingBack(intent=intent)),
             (events.WristbandLost() | events.SlotRead()),
@@ -229,7 +230,7 @@ def _resolve_earlier_tap(
                 deferred = payment_flow.defer_to_saved_order(state, intent)
                 return deferred or commit(state, intent, read.began_us, still_armed)
             case True, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON):
-                return _show_paid(state, intent, still_armed)
+                return _show_paid(state, intent, still_armed, context)
             case True, TornTapVerdict.NOT_WRITTEN if armed is None and torn_credits.is_committed_on_cancel(intent):
                 return None if check_revocation(context.device) else _write_again(state, intent, read)
             case False, TornTapVerdict.MOVED_ON if _needs_confirmation(intent) and not opened.is_paid:
@@ -252,8 +253,8 @@ def _resolve_earlier_tap(
     return None
 
 
-def _show_paid(state: TapState, intent: Intent, armed: Basket | None) -> Transition:
-    green = Green(intent, record_of(intent.written).balance, 0.0, already_paid=True)
+def _show_paid(state: TapState, intent: Intent, armed: Basket | None, context: TapContext) -> Transition:
+    green = Green(intent, context.usable_after(intent), 0.0, already_paid=True)
     return replace(state, phase=phases.Acknowledging(intent, armed)), (Show(green),)
 
 
@@ -419,7 +420,7 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
         return payment_flow.await_card_refund(state, phase, refund_order(refund), context)
     state, armed = payment_flow.on_final_tap_committed(state, phase)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
-    green = Green(intent, record_of(intent.written).balance, elapsed_ms, already_paid=False)
+    green = Green(intent, context.usable_after(intent), elapsed_ms, already_paid=False)
     open_intents = tuple(
         replace(opened, committed=True) if opened.intent.tap_id == intent.tap_id else opened
         for opened in state.open_intents

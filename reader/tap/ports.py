@@ -102,6 +102,10 @@ class TapVenue(Protocol):
         """Return the wristband's recent transactions. Not called during a successful tap."""
         ...
 
+    def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
+        """Return the balance to show after a tap. `read` is None for a blank wristband."""
+        ...
+
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         """Return True if a trusted device has read this record, but no entry commits or aborts its tap."""
         ...

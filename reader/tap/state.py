@@ -10,6 +10,7 @@ from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import Operation
 from mesh.views.register.vouchers import Redemption
 from mesh.views.wristbands.standing import WristbandStanding
+from reader.card import record_of
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
@@ -82,6 +83,7 @@ class TapContext:
     voucher_uses: Callable[[bytes], Sequence[Redemption]] = lambda number: ()
     standing_after: Callable[[Intent], WristbandStanding | None] = lambda intent: None
     """Looks up the evidence about the record that a torn tap may have written."""
+    usable_after: Callable[[Intent], int] = lambda intent: record_of(intent.written).balance
 
     @property
     def cash_increment(self) -> int:

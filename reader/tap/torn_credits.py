@@ -30,7 +30,7 @@ from reader.payments.split import belongs_to
 from reader.tap import events
 from reader.tap.events import NO_PREVIOUS_ORDER, PreviousOrder, Show, TapNotice
 from reader.tap.payment_flow import on_final_tap_committed
-from reader.tap.phases import Aborting, AbortReason, Committing, ConfirmingServed, Idle, Unfinished
+from reader.tap.phases import Aborting, AbortReason, Armed, Committing, ConfirmingServed, Idle, Unfinished
 from reader.tap.state import TapContext, TapState, Transition, abort, idle_phase, notify, order_notice
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 from reader.wristbands.torn_tap import TornTapVerdict, resolve
@@ -104,6 +104,23 @@ def post_read_credit(state: TapState, was_read: Callable[[Intent], bool]) -> Tra
             effects = events.PostCredit(intent, saved), Show(notice), events.DropIntent(intent.tap_id)
             return replace(after, phase=phase, open_intents=rest), effects
     return None
+
+
+def drop_credited_top_up(state: TapState, presented: PresentedWristband, context: TapContext) -> Transition:
+    """Forget an unwritten top-up that a manager has credited. An abort would end that credit, which may be paid out."""
+    phase, saved = state.phase, state.partial
+    intent = next((one for one in state.torn_intents if one.tap_id in presented.settlement.credited_top_ups), None)
+    if intent is None or not isinstance(phase, Idle | Armed | Unfinished):
+        return state, ()
+    is_repeated = isinstance(phase, Armed) and phase.basket.is_same_order(intent)
+    verdict = resolve_with_logs(intent, presented, context)
+    if is_repeated or verdict not in {TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE}:
+        return state, ()
+    rest = tuple(opened for opened in state.open_intents if opened.intent != intent)
+    state = replace(state, phase=Idle() if phase == Unfinished(intent) else phase, open_intents=rest)
+    if saved is not None and intent.order is not None and belongs_to(saved, intent):
+        return replace(state, phase=Idle(), partial=None), (events.SaveOrder(None), events.DropIntent(intent.tap_id))
+    return state, (events.DropIntent(intent.tap_id),)
 
 
 def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: TapContext) -> TornTapVerdict:

@@ -21,12 +21,13 @@ from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vouchers import Redemption
+from mesh.views.wristbands.adjustments import credited_top_ups
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.replacements import held_back_minor
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
 from reader.tap.ports import TapVenue
-from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, unsettled_debits
+from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, unsettled_debits, usable_after
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
@@ -93,6 +94,9 @@ class VenueViews:
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
         return mini_statement(presented, self._views.cards, self.name_of, partial(writer_name, self._views))
 
+    def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
+        return usable_after(self._views.cards, read, written)
+
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return is_unposted_write(self._views.cards, card, record_hash)
 
@@ -128,6 +132,7 @@ class VenueViews:
             exact_minor=partial(exact_balance, cards, record),
             held_back_minor=partial(held_back_minor, cards, card),
             deducted_minor=deducted_minor(cards, record),
+            credited_top_ups=credited_top_ups(cards.account(card)),
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,

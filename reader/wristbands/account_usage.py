@@ -11,6 +11,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
 from mesh.views.wristbands.statement import direct_amounts
@@ -53,16 +54,30 @@ def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:
 
 
 def deducted_minor(cards: WristbandsView, presented: WristbandRecord) -> int:
-    """Return the part of a record's balance that managers' adjustments have taken from its account.
+    """Return the part of a record's balance that its account lacks, after adjustments and cancelled top-ups."""
+    return min(presented.balance, _excess_minor(cards, presented))
 
-    While taps are missing, credits do not offset the debits, because a till may have written them to the chip.
-    """
-    account = cards.account(presented.card)
-    if not account.adjustments:
+
+def deduction_at(cards: WristbandsView, earlier: WristbandRecord) -> int:
+    """Like :func:`deducted_minor`, for a record that other taps may have followed."""
+    records = (earlier, *map(decode_record, sorted(cards.trusted_records(earlier.card))))
+    return min(earlier.balance, _excess_minor(cards, max(records, key=lambda record: record.seq)))
+
+
+def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: WristbandRecord) -> int:
+    """Return the usable balance after a tap, whether or not the views have its entry yet."""
+    known = written if read is None or cards.writes(written.card, record_hash(written.encode())) else read
+    return max(0, written.balance - _excess_minor(cards, known))
+
+
+def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
+    """While taps are missing, credits do not offset the debits, because a till may have written them to the chip."""
+    account = cards.account(record.card)
+    if not account.adjustments and not (cards.has_aborted_credit(record.card) and cards.rules() >= RULES_ADJUSTMENTS):
         return 0
-    if (usable_minor := exact_balance(cards, presented)) is None:
-        usable_minor = presented.balance + sum(min(0, amount_minor) for amount_minor in direct_amounts(account))
-    return max(0, presented.balance - max(0, usable_minor))
+    if (exact_minor := exact_balance(cards, record)) is None:
+        return -sum(min(0, amount_minor) for amount_minor in direct_amounts(account))
+    return max(0, record.balance - exact_minor)
 
 
 def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:

@@ -9,7 +9,8 @@ The first check that fails gives the reason:
 5. The till is within its top-up and payout caps (:mod:`mesh.views.wristbands.caps`), which also apply online.
 6. The wristband is within its offline limits (:mod:`reader.wristbands.offline_limits`), or the settlement service has
    approved this tap. A top-up that could not be spent here is declined, and a reissue above the offline ceiling needs
-   an approval. After the event has ended, so does every payout and reissue that no manager overrides.
+   an approval. After the event has ended, so does every payout and reissue. A manager can override that check
+   only if it gets no answer.
 """
 
 from __future__ import annotations
@@ -333,7 +334,7 @@ def _check_deductions(tap: TapRequest, presented: PresentedWristband, terms: Ven
         or tap.amount_minor <= presented.usable_minor
     ):
         return None
-    text = _("Only {amount} is left: the organiser has adjusted this balance.").format(
+    text = _("Only {amount} is left: this balance has been adjusted.").format(
         amount=terms.currency.format(presented.usable_minor)
     )
     return TapRefusal(DeclineReason.NOT_ENOUGH_BALANCE, text, text)
@@ -368,7 +369,7 @@ def _apply_amount(
         return TapRefusal(
             DeclineReason.ISSUED_ALREADY,
             _("Use a new wristband, or top this one up: it is already in use and has {amount}.").format(
-                amount=terms.currency.format(current.balance)
+                amount=terms.currency.format(presented.usable_minor)
             ),
             _("This wristband is already in use. It was not changed."),
         )
@@ -398,9 +399,11 @@ def _current_record(presented: PresentedWristband) -> WristbandRecord | None:
 
 
 def _is_confirmed(settlement: SettlementStatus) -> bool:
-    return settlement.settled or (
-        settlement.response is not None and settlement.response.verdict is CheckVerdict.ALLOWED
-    )
+    return settlement.settled or _is_approved(settlement)
+
+
+def _is_approved(settlement: SettlementStatus) -> bool:
+    return settlement.response is not None and settlement.response.verdict is CheckVerdict.ALLOWED
 
 
 def _check_till_caps(
@@ -428,7 +431,7 @@ def _check_offline_limits(
     if current is None:
         return None
     if tap.operation is Operation.TOP_UP:
-        if _can_check_online(current, settlement):
+        if _is_approved(settlement) or _can_check_online(current, settlement):
             return None
         limit = offline_limits.limit_blocking_top_up(record, tap.amount_minor, settlement, terms.limits)
     elif tap.operation in CREDITS:
@@ -449,7 +452,7 @@ def _check_offline_limits(
 
 
 def _needs_check_after_event(tap: TapRequest, settlement: SettlementStatus) -> bool:
-    return not tap.is_overridden and settlement.may_be_paid_by_bank()
+    return not (tap.is_overridden and settlement.is_unanswerable) and settlement.may_be_paid_by_bank()
 
 
 def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
@@ -497,9 +500,8 @@ def _can_check_online(current: WristbandRecord, settlement: SettlementStatus) ->
 
     A first record counts as known, because its entry may still be in transit to this device.
     """
-    is_known = (
-        settlement.account_minor is None or settlement.account_minor >= current.balance or current.seq == FIRST_SEQ
-    )
+    usable_minor = current.balance - settlement.deducted_minor
+    is_known = settlement.account_minor is None or settlement.account_minor >= usable_minor or current.seq == FIRST_SEQ
     return is_known and not settlement.is_offline and (settlement.response is None or _is_confirmed(settlement))
 
 

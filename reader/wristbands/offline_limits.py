@@ -21,7 +21,7 @@ The offline counters are part of the signed wristband record. These rules apply,
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
@@ -78,7 +78,9 @@ class SettlementStatus:
     exact_minor: Callable[[], int | None] = field(default=lambda: None, compare=False, repr=False)
     """Looks up the account's balance for a payout; None if a write to the wristband is unexplained."""
     deducted_minor: int = 0
-    """The part of the record's balance that a manager has debited, and that no tap may take."""
+    """The part of the record's balance that was adjusted or cancelled, and that no tap may take."""
+    credited_top_ups: Collection[bytes] = frozenset()
+    """The tap ids of the unfinished top-ups that a manager has credited."""
     held_back_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
     """Looks up what a payout must leave until a manager has decided about a previous wristband."""
     omits_sales: bool = False
@@ -108,6 +110,10 @@ class SettlementStatus:
         if self.response is not None or self.check_state is OnlineCheckState.UNKNOWN_THERE:
             return False
         return self.check_state is OnlineCheckState.UNANSWERED or not self.is_reachable
+
+    @property
+    def is_unanswerable(self) -> bool:
+        return self.is_offline or (self.response is None and self.check_state is OnlineCheckState.UNKNOWN_THERE)
 
 
 UNKNOWN_SETTLEMENT: Final = SettlementStatus()
@@ -180,7 +186,7 @@ def limit_blocking_top_up(
     record: WristbandRecord, amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits
 ) -> Limit | None:
     """Return the limit that would stop any of a top-up from being spent offline, given that older money goes first."""
-    older_minor = record.balance - amount_minor
+    older_minor = record.balance - amount_minor - settlement.deducted_minor
     if older_minor >= limits.ceiling_minor - record.offline_spent:
         return Limit.CEILING
     limit = exceeded_limit(replace(record, seq=record.seq + 1), limits, recent_taps=0)

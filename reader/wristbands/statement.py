@@ -7,7 +7,7 @@ reader can show what was paid at a reader that failed.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
@@ -98,6 +98,8 @@ def mini_statement(
         if record.encode() not in lines and parent is not None:
             change = record.balance - parent.balance
             lines[record.encode()] = AccountLine(None, change, writer_name(record.encode()), record.balance)
+    if on_chip and (current := on_chip[0].encode()) in lines:
+        lines[current] = replace(lines[current], balance_minor=presented.usable_minor)
     newest_first = sorted(lines, key=lambda data: decode_record(data).seq, reverse=True)
     return MiniStatement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),

@@ -90,7 +90,7 @@ def adjust_command() -> None:
 def missing_taps(
     names: tuple[str, ...], decide: str | None, wristband: str | None, bar: str | None, note: str, **options: Any
 ) -> None:
-    """Post the taps that only wristbands show, and settle untrusted ones.
+    """Post the taps that only wristbands show, and settle untrusted or interrupted ones.
 
     Without DEVICE, this covers all written-off, retired and revoked devices. Taps in doubt need --decide: 'accept'
     believes them, 'sales-only' believes only purchases, and 'reject' neither charges nor credits the guest. An

@@ -31,6 +31,7 @@ _DOUBTS: Final = {
     Doubt.UNTRUSTED: "Signed after a cutoff or a fork",
     Doubt.UNKNOWN_WRITER: "Another device could have made them",
     Doubt.UNKNOWN_AMOUNT: "The amount is an estimate",
+    Doubt.UNFINISHED: "Interrupted top-up: accept if it was paid",
 }
 
 

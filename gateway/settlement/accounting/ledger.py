@@ -215,7 +215,11 @@ def compute_postings(
         invalid_ids,
         valid_claims,
         is_revoked=lambda log: logs[log].is_revoked,
-        aborts=Aborts(aborted.__contains__, lambda record: bool(aborted_by(record, logs, aborts))),
+        aborts=Aborts(
+            aborted.__contains__,
+            lambda record: bool(aborted_by(record, logs, aborts)),
+            lambda tap_id: _is_tap_aborted(tap_id, logs, aborts),
+        ),
         read=read,
         payouts=payouts,
     )
@@ -278,6 +282,10 @@ def _history_has_gaps(
         lambda tx: record_consumed(load_tap(tx), tx),
         adjustments,
     )
+
+
+def _is_tap_aborted(tap_id: bytes, logs: Mapping[int, LogContext], aborts: AbortIndex) -> bool:
+    return not all(logs[abort.log].is_contested(abort.seq, abort.entry_id) for abort in aborts.of_tap.get(tap_id, ()))
 
 
 def aborted_by(record: bytes, logs: Mapping[int, LogContext], aborts: AbortIndex) -> set[bytes]:

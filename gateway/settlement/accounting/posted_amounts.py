@@ -244,8 +244,9 @@ def _trust_revision(history: WristbandHistory, entry: _Evidence) -> int:
 
 def wristband_revision(history: WristbandHistory) -> int:
     consumed = {tx.consumed for tx in history.facts}
-    consumed.update(signed.body.subject for signed in signed_adjustments(history.claims))
-    aborts = (abort for record in consumed for abort in history.aborts.of_record.get(record, ()))
+    subjects = {signed.body.subject for signed in signed_adjustments(history.claims)}
+    aborts = [abort for record in consumed | subjects for abort in history.aborts.of_record.get(record, ())]
+    aborts += (abort for tap_id in subjects for abort in history.aborts.of_tap.get(tap_id, ()))
     # The rules version affects only claims, and entries signed by revoked devices. Tills' claims changed in version 4.
     is_decided = any(claim.decision or history.rules >= RULES_ACCOUNTS for claim in history.claims)
     is_decided |= bool(history.payout_entries)

@@ -15,9 +15,11 @@ from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.guest_page import page_errors
 from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_config
 from mesh.office.payouts.selection import Decision, StoredClaim
+from mesh.remedies import SettleMissingTaps, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.views.night.holdings import Holdings
 from mesh.views.payable import assess_payable
+from mesh.views.unfinished_top_ups import unfinished_top_ups
 from mesh.views.wristbands.number import find_wristband
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
@@ -42,11 +44,12 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     views, read_entry = holdings.views, entry_reader(holdings)
     claimed = {one.claim.wristband for one in claims if one.decision is not Decision.REJECTED}
     expiry = partial(ManagerAdjustment, reason=Reason.EXPIRY, subject=_SUBJECT, night=views.closes.last_night() or 1)
+    unfinished = {one.tap.card for one in unfinished_top_ups(views)}
     drafts, kept_minor = [], 0
     for card in sorted(views.cards.known_cards()):
         payable = assess_payable(views, card, read_entry)
         kept_minor += payable.held_back_minor
-        if card in claimed or payable.holds:
+        if card in claimed or card in unfinished or payable.holds:
             kept_minor += payable.amount_minor
         elif payable.amount_minor:
             bodies = (signed.body for signed in views.cards.account(card).adjustments)
@@ -54,7 +57,10 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
             drafts.append(expiry(card=card, wristband_minor=earlier_minor - payable.amount_minor))
     kept = event_config(views).currency.format(kept_minor)
     note = f"{kept} stays owed, on wristbands that have a claim, an open case or missing taps."
-    return make_plan(views, drafts, notes=[note] if kept_minor else [])
+    notes = [note] if kept_minor else []
+    if unfinished:
+        notes.append(advise("Wristbands with an interrupted top-up do not expire. First ", SettleMissingTaps(), "."))
+    return make_plan(views, drafts, notes=notes)
 
 
 def plan_restoration(holdings: Holdings, wristband: str | None = None) -> AdjustmentPlan:

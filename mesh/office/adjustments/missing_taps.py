@@ -17,6 +17,7 @@ from mesh.remedies import SettleMissingTaps, UseNewestRules, advise
 from mesh.shell.devices.device import Device
 from mesh.views.adjusting import Doubt, TapSearch, Verdict
 from mesh.views.night.holdings import Holdings
+from mesh.views.unfinished_top_ups import listed_top_ups
 from mesh.views.wristbands.number import find_wristband
 
 
@@ -34,7 +35,8 @@ def plan_missing_taps(
     """
     check_reason(note)
     views, serials = holdings.views, {device.serial for device in devices}
-    cards = [find_wristband(wristband, views.cards.known_cards())] if wristband else None
+    unfinished = {one.tap.card for one in listed_top_ups(views).values()}
+    cards = [find_wristband(wristband, views.cards.known_cards() | unfinished)] if wristband else None
     is_revision = cards is not None and verdict is not None
     drafts, undecided = [], []
     for found in TapSearch(views, entry_reader(holdings), devices, bar).find(cards, with_posted=is_revision):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
@@ -28,6 +29,7 @@ from mesh.views.night.completeness import awaited_devices, measure_nights
 from mesh.views.night.holdings import Holdings, has_ledger
 from mesh.views.night.nights import find_nights
 from mesh.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
+from mesh.views.unfinished_top_ups import unfinished_top_ups
 
 _NAMES_SHOWN_MAX: Final = 10
 
@@ -39,6 +41,7 @@ class ClaimHold(StrEnum):
     UNKNOWN_WRISTBAND = "unknown_wristband"
     REPLACED_WRISTBAND = "replaced_wristband"
     UNDECIDED_CHARGE = "undecided_charge"
+    UNFINISHED_TOP_UP = "unfinished_top_up"
     NAME_NOT_LATIN = "name_not_latin"
     WITHDRAWN = "claim_ended"
     """Only for a signed payout."""
@@ -51,6 +54,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
     ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
     ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
+    ClaimHold.UNFINISHED_TOP_UP: "a top-up was interrupted, and the guest may be owed this amount too",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
     ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
 }
@@ -86,6 +90,9 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     views, read_entry = holdings.views, entry_reader(holdings)
     currency, known = event_config(views).currency, views.cards.known_cards()
     payments, held, nothing_due = list[Payment](), list[HeldBack](), 0
+    unfinished = Counter[bytes]()
+    for top_up in unfinished_top_ups(views):
+        unfinished[top_up.tap.card] += top_up.tap.amount_minor
     for wristband, group in by_wristband(claims).items():
         payable = assess_payable(views, wristband, read_entry)
         statuses = classify_claims(group, payable.payouts)
@@ -108,10 +115,12 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             held.append(HeldBack(wristband, payable.amount_minor, reasons))
         elif payable.amount_minor:
             payments.append(Payment(claim, payable, method))
-        elif not payable.held_back_minor:
+        elif not (payable.held_back_minor or unfinished[wristband]):
             nothing_due += 1
         if payable.held_back_minor:
             held.append(HeldBack(wristband, payable.held_back_minor, (ClaimHold.UNDECIDED_CHARGE,)))
+        if unfinished[wristband]:
+            held.append(HeldBack(wristband, unfinished[wristband], (ClaimHold.UNFINISHED_TOP_UP,)))
     return Plan(currency, payments, held, nothing_due, list(_find_obstacles(holdings)))
 
 

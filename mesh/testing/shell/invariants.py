@@ -186,6 +186,9 @@ class MonitoredVenue:
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return self._inner.card_refunds_due(serial)
 
+    def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
+        return self._inner.usable_after(read, written)
+
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return self._inner.is_unposted_write(card, record_hash)
 

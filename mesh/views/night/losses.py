@@ -14,6 +14,7 @@ from mesh.views.night.report import Case, Loss, Problem, Severity
 from mesh.views.night.wording import Wording
 from mesh.views.night.wristbands import AttributedLoss, TapReader
 from mesh.views.register.voucher_number import group_digits
+from mesh.views.unfinished_top_ups import listed_top_ups, unfinished_top_ups
 from mesh.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.replacements import assess_replaced
@@ -71,8 +72,9 @@ def _item(account: LossAccount, reason: LossReason, amount_minor: int, card: byt
 
 
 def _unfinished_taps(holdings: Holdings) -> Iterator[Loss]:
+    top_ups = listed_top_ups(holdings.views)  # These are money paid in, and have problems of their own.
     for stopped in holdings.views.ends.ended(holdings.views.trust.counts):
-        for tap in stopped.unfinished:
+        for tap in (one for one in stopped.unfinished if one.tap_id not in top_ups):
             yield _item(
                 LossAccount.UNPOSTED, LossReason.UNFINISHED_TAP, tap.amount_minor, tap.card, [stopped.device.name]
             )
@@ -122,6 +124,16 @@ def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wordin
         if rules >= RULES_ADJUSTMENTS and reason in _SETTLE_WHEN:
             remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))
         yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
+
+
+def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
+    for till, tap, _money in unfinished_top_ups(holdings.views):
+        number, amount = wristband_number(tap.card), wording.money(tap.amount_minor)
+        text = f"A top-up of {amount} for wristband {number} was interrupted at {till.name}, and is not credited."
+        remedy = advise(
+            "Check whether the till kept the money. To accept or reject it, ", at_office(SettleMissingTaps())
+        )
+        yield Problem("unfinished_top_up", Severity.WARNING, number, text, remedy, tap.amount_minor)
 
 
 def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:

@@ -17,7 +17,7 @@ from mesh.views.night.adjustments import adjusted_takings, night_adjustments, su
 from mesh.views.night.division import Night
 from mesh.views.night.drawers import adjust_drawers, drawer_problems, drawer_shifts, drawers_of_night
 from mesh.views.night.holdings import Holdings
-from mesh.views.night.losses import charge_problems, list_losses, loss_problems, shorten_losses
+from mesh.views.night.losses import charge_problems, list_losses, loss_problems, shorten_losses, top_up_problems
 from mesh.views.night.missing_money import (
     MissingMoney,
     doubted_devices,
@@ -114,6 +114,7 @@ class EventMoney:
                 *drawer_problems(drawers, closed, wording),
                 *loss_problems(self._losses, self._cases, wording, holdings.views.money_rules()),
                 *charge_problems(holdings, wristbands.replaced, wording),
+                *top_up_problems(holdings, wording),
                 *unposted.values(),
                 *_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording),
             ),

@@ -21,10 +21,11 @@ from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, is_vouc
 
 
 class Aborts(NamedTuple):
-    """Tests for a trusted abort of a transaction, and of the record with a hash prefix."""
+    """Tests for a trusted abort of a transaction, of the record with a hash prefix, and of a tap id."""
 
     has_tap: Callable[[Transaction], bool]
     has_record: Callable[[bytes], bool]
+    has_tap_id: Callable[[bytes], bool]
 
 
 def apply_rules(
@@ -65,7 +66,7 @@ def apply_rules(
         account = replace(account, balance_minor=account.balance_minor - paid_out_minor(payouts), payouts=payouts)
     if adjustments := list(signed_adjustments(claims)):
         in_suspense = suspense_transactions(account, set(filter(aborts.has_tap, account.uncounted)))
-        account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record)
+        account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record, aborts.has_tap_id)
     if claims:
         return apply_reimbursements(replace(account, rules=rules), claims)
     return replace(account, rules=rules) if account.links and rules >= RULES_ADJUSTMENTS else account

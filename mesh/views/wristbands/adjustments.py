@@ -4,6 +4,7 @@
   post one gap once.
 * One that fills a gap lapses when any tap within that gap arrives, trusted or not, or when its only write turns out to
   be aborted. What remains of the gap is open again. It also yields to one whose longer gap contains its own.
+* One for an unfinished top-up lapses when the till commits or aborts that tap, and yields to a gap with its top-ups.
 * One that settles an untrusted tap lapses when that tap leaves suspense.
 * The venue bears the debit of either if a till or a manager decides that the taps were not the guest's.
 """
@@ -13,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.views.wristbands.account import SignedAdjustment, WristbandAccount
 from mesh.views.wristbands.claims import signed_adjustments
@@ -40,6 +41,7 @@ def apply_adjustments(
     in_suspense: Collection[Transaction],
     read: ReadRecords,
     is_given_up: Callable[[bytes], bool],
+    is_tap_aborted: Callable[[bytes], bool],
 ) -> WristbandAccount:
     """Return the account with the adjustments that are in effect. `is_given_up` tests a record for a trusted abort."""
     writes = [txn for txn in (*account.counted, *account.uncounted) if txn.operation != MOVED_AWAY]
@@ -47,6 +49,8 @@ def apply_adjustments(
     def has_lapsed(body: ManagerAdjustment) -> bool:
         if body.gap is None:
             return body.reason is Reason.UNTRUSTED_TAP and all(txn.written != body.subject for txn in in_suspense)
+        if body.gap == UNFINISHED_TOP_UP:
+            return is_tap_aborted(body.subject) or any(txn.tap_id == body.subject for txn in writes)
         if body.gap.first_seq == body.gap.last_seq:
             return is_given_up(body.subject) or any(txn.written == body.subject for txn in writes)
         return any(body.covers(txn.written, read(txn).seq + 1) for txn in writes)
@@ -58,7 +62,20 @@ def apply_adjustments(
 
 
 def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
+    if inner.gap == UNFINISHED_TOP_UP:
+        return posts_top_up_of(outer, inner.serial)
     return inner.gap is not None and outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
+
+
+def posts_top_up_of(body: ManagerAdjustment, serial: int | None) -> bool:
+    """Return True if this fills a gap whose records show a top-up at that till."""
+    return body.gap not in {None, UNFINISHED_TOP_UP} and body.serial == serial and body.top_ups_minor > 0
+
+
+def credited_top_ups(account: WristbandAccount) -> dict[bytes, int]:
+    """Return the amounts of the unfinished top-ups that a manager has credited, by tap id."""
+    bodies = (signed.body for signed in account.adjustments)
+    return {one.subject: one.wristband_minor for one in bodies if one.gap == UNFINISHED_TOP_UP and one.wristband_minor}
 
 
 def forgive_disputed(account: WristbandAccount, *, disputes_all_gaps: bool) -> WristbandAccount:

@@ -29,6 +29,7 @@ from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.adjustments import credited_top_ups
 from mesh.views.wristbands.evidence import is_tap
 from mesh.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.views.wristbands.gaps import Gap
@@ -200,6 +201,7 @@ def _spent_from_untrusted_reissues(cards: Wristbands, card: bytes) -> int:
 def _net_of_credited(debits: Sequence[int], account: WristbandAccount) -> int:
     """Sum unposted debits. The negative ones are top-ups, which count only as far as no manager has credited them."""
     credited = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
+    credited += sum(credited_top_ups(account).values())
     return sum(debits) + min(credited, -sum(debit for debit in debits if debit < 0))
 
 

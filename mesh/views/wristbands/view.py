@@ -267,7 +267,7 @@ class WristbandsView:
             invalid_ids,
             claims,
             is_revoked=self._logs.is_revoked,
-            aborts=Aborts(self.is_aborted, lambda record: bool(self.given_up_by(record))),
+            aborts=Aborts(self.is_aborted, lambda record: bool(self.given_up_by(record)), self.is_tap_aborted),
             read=read,
             payouts=self.payouts.of(card),
         )
@@ -401,6 +401,10 @@ class WristbandsView:
     def is_parent_aborted(self, parent: bytes) -> bool:
         """Return True if a trusted abort names the record that a `parent` field refers to. This scans all aborts."""
         return any(is_parent(parent, record) and self.given_up_by(record) for record in self._state.aborts_by_record)
+
+    def is_tap_aborted(self, tap_id: bytes) -> bool:
+        """Return True if a trusted abort names this tap id, which need not have an entry."""
+        return not all(map(self._logs.is_untrusted, self._state.aborts_by_tap.get(tap_id) or ()))
 
     def has_aborted_credit(self, card: bytes) -> bool:
         """Return True if a trusted device aborted a torn credit of this wristband, which a copy may still show."""

@@ -6,15 +6,19 @@ import pytest
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.end import EndBody
 from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
 from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.sighting import encode_sighting
 from mesh.entries.wristband_record import record_hash
+from mesh.views.adjusting import TapSearch, Verdict
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.views.payable import Hold, assess_payable
 from mesh.views.register.day import business_days
+from mesh.views.unfinished_top_ups import unfinished_top_ups
 from mesh.views.wristbands.losses import LossReason, explain_losses
 from reader.payments.handler import Pay
+from reader.program.closing import unfinished_taps
 from reader.tap import checkout, events
 from reader.tap.events import TapNotice
 from reader.tap.phases import Idle, Unfinished
@@ -214,3 +218,83 @@ def test_sighting_must_be_well_formed_and_a_tills(site, chip):
     site.gateway.append(log, Kind.SIGHTING, encode_sighting(till.presented(chip).view.sealed))
     till.replica.append(till.control, Kind.SIGHTING, encode_sighting(bytes(50)))
     assert by_bank(site, chip) == (2000, ()) and not site.ledger.reports.missing_taps()
+
+
+def accept_unfinished(site, till):
+    site.publish(Kind.DEVICE, till.signer.certificate.der)
+    till.replica.append(till.control, Kind.END, EndBody(None, unfinished_taps(till.machine.open_intents)).encode())
+    site.sync()
+    (found,) = TapSearch(site.gateway.views, lambda *_: ()).find()
+    site.publish(Kind.MANAGER_ADJUSTMENT, found.decide(Verdict.ACCEPT).encode())
+
+
+def assert_owed(site, chip, amount_minor):
+    assert by_bank(site, chip) == (amount_minor, ()) and not list(unfinished_top_ups(site.gateway.views))
+    assert site.ledger.reports.wristband_balances()[chip.card] == amount_minor
+
+
+@pytest.mark.parametrize("by_card", [False, True], ids=["cash", "card"])
+@pytest.mark.parametrize("steps", ["restart", "cancel served"])
+@pytest.mark.parametrize("is_written", [True, False], ids=["written", "unwritten"])
+def test_credited_top_up_counts_once_when_the_guest_returns(site, is_written, steps, by_card):
+    till, bar = site.readers
+    chip = site.top_up(till, 2000)
+    assert bar.pay(chip, 500)
+    tear(till, chip if is_written else chip.clone(), Operation.TOP_UP, 5000, by_card=by_card)
+    for step in steps.split():
+        getattr(till, step)()
+    accept_unfinished(site, till)
+    assert_owed(site, chip, 6500)
+    assert not reds(till.hold(chip)) and not till.restart()
+    assert_owed(site, chip, 6500)
+    assert till.pay_out(chip) == 6500
+
+
+def test_top_up_that_an_offline_till_repeats_replaces_the_credit(site, chip):
+    till, bar = site.readers
+    tear(till, chip.clone(), Operation.TOP_UP, 5000)
+    till.cancel(), till.served()
+    assert bar.pay(chip, 500)
+    pull, till.replica.pull = till.replica.pull, lambda other: None
+    accept_unfinished(site, till)
+    assert_owed(site, chip, 6500)
+    assert reds(till.hold(chip))[0].refusal.reason is DeclineReason.NOT_WRITTEN
+    till.replica.pull = pull
+    assert till.perform(chip, Operation.TOP_UP, 5000)
+    assert_owed(site, chip, 6500)
+
+
+def test_credited_top_up_counts_once_when_a_bar_reads_it_and_the_till_is_off(site, chip):
+    till, bar = site.readers
+    tear(till, chip, Operation.TOP_UP, 5000)
+    accept_unfinished(site, till)
+    assert bar.pay(chip, 500) and by_bank(site, chip)[0] == 6500
+    (gap,) = TapSearch(site.gateway.views, lambda log_id, seq: [bar.log.entries[seq]]).find()
+    site.publish(Kind.MANAGER_ADJUSTMENT, gap.draft.encode())
+    assert_owed(site, chip, 6500)
+
+
+@pytest.mark.parametrize("is_online", [True, False])
+@pytest.mark.parametrize("cause", [Reason.CORRECTION, Reason.OWN_PURCHASES, Reason.MISSING_TAPS, "not kept"])
+def test_only_the_usable_balance_is_shown_and_limits_a_top_up(site, cause, is_online):
+    till, lost = site.readers
+    chip = site.top_up(till, 2000)
+    if cause == "not kept":
+        tear(till, chip, Operation.TOP_UP, 18_000)
+        till.cancel(), till.not_served(), site.sync()
+    else:
+        is_gap = cause is Reason.MISSING_TAPS
+        site.readers.remove(lost)
+        assert (lost if is_gap else till).perform(chip, Operation.TOP_UP, 18_000)
+        fields = {"gap": GapExtent(2, 2)} if is_gap else {"wristband_minor": -18_000}
+        subject = record_hash(till.presented(chip).view.sealed)[:16]
+        adjustment = ManagerAdjustment(reason=cause, subject=subject, card=chip.card, **fields)
+        site.publish(Kind.MANAGER_ADJUSTMENT, adjustment.encode())
+    assert till.pay(chip, 500) and till.pay_out(chip) == 1500
+    (shown,) = till.hold(chip)
+    assert shown.balance_minor == shown.account.lines[0].balance_minor == 0
+    site.sync()
+    till.is_online = is_online
+    till.ring(Operation.TOP_UP, 1000)
+    assert greens(till.hold(chip))
+    assert [green.balance_minor for green in greens(till.screens)[-3:]] == [1500, 0, 1000]

@@ -8,8 +8,8 @@ from mesh.core.kinds import Kind, Operation
 from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.views.payable import Hold, assess_payable
 from reader.orders.intent import Basket
-from reader.tap.events import Arm
-from tests.support.register.checkout import greens, reds
+from reader.tap.events import Arm, TapNotice
+from tests.support.register.checkout import greens, notices, reds
 from tests.support.register.partitions import Site
 
 
@@ -42,6 +42,17 @@ def test_manager_overrides_the_check_within_the_offline_limits(site, till, balan
     till.is_online = False
     till.happens(Arm(Basket(Operation.PAYOUT, 0, b"t" * 16, is_overridden=True)))
     assert bool(greens(till.hold(chip))) == is_paid
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_override_waits_for_a_reachable_ledger(site, till, is_answered):
+    chip, new = site.top_up(till, 2000), site.world.chip(0)
+    till.happens(Arm(Basket(Operation.REISSUE, 2000, b"t" * 16, till.view.taps(chip.card)[-1][1], is_overridden=True)))
+    assert notices(till.hold(new)) == [TapNotice.CHECK_NEEDED]
+    if is_answered:
+        site.sync()
+    till.wait(1 if is_answered else 30)
+    assert greens(till.hold(new))
 
 
 def test_resumed_event_pays_out_offline(site, till):

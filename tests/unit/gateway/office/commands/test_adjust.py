@@ -5,13 +5,14 @@ import shutil
 
 import pytest
 
-from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.end import EndBody, UnfinishedTap
 from mesh.entries.rules import RULES_ACCOUNTS, RULES_LATEST
 from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
-from tests.support.factory import Wristband
+from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
@@ -266,6 +267,31 @@ def test_only_unclaimed_balances_expire(event, tmp_path):
     event.command("adjust", "expire")
     assert "restores EUR 8.00" in event.command("adjust", "restore")
     assert event.books() == (208_00, 0, 0)
+
+
+def night_report(event):
+    return unwrap(tapmesh("night", "show", event.home / "manager"))
+
+
+@pytest.mark.full
+def test_unfinished_top_up_is_reported_until_it_is_decided(event, tmp_path):
+    control, torn = LogWriter(event.till.device, Lane.CONTROL), (b"t" * 16, Operation.TOP_UP, 50_00, event.guest.card)
+    control.append(Kind.END, EndBody(None, (UnfinishedTap(*torn),)).encode())
+    event.logs += [control, acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0))]
+    event.command("night", "write-off", "Till", "Bar A", "Bar B")
+    event.command("night", "end-event")
+    assert "interrupted top-up do not expire" in event.command("adjust", "expire") and event.balance() == 200_00
+    assert f"EUR 50.00 for wristband {event.number}" in night_report(event)
+    (tmp_path / "claims.csv").write_text(f"wristband,name,iban\n{event.number},Ann,{IBAN}", "utf-8")
+    tapmesh("payouts", "import", tmp_path / "claims.csv", "--venue", event.home)
+    assert "top-up was interrupted" in event.command("payouts", "run")
+    with running_office(event.home) as browser:
+        page = browser.wait_for("/adjustments", f"{event.number} Till EUR 50.00")
+        browser.confirm(browser.submit(page, "/adjustments/missing-taps", decide="accept"))
+    assert event.books() == (250_00, 0, 0)
+    assert "interrupted" not in night_report(event) + event.command("payouts", "run")
+    event.command("adjust", "missing-taps", "--wristband", event.number, "--decide", "reject")
+    assert event.books() == (200_00, 0, 0)
 
 
 def test_pages_preview_and_sign(event):
