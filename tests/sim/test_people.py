@@ -41,6 +41,10 @@ def test_many_seeds(seed):
     assert_no_violation(seed)
 
 
+def test_credit_that_a_till_posts_by_itself_was_paid_for():
+    assert_no_violation(158)
+
+
 def test_a_seed_tells_the_same_story_every_time():
     assert run_history(draw_history(4)) == run_history(draw_history(4))
 

@@ -27,7 +27,7 @@ from mesh.views.adjusting import Verdict
 from mesh.views.night.holdings import Holdings
 
 _NOTE: Final = click.option("--note", default="", help="The reason. Every device stores it, so name no guest.")
-_PARTIES: Final = "venue, wristband:NUMBER, bar:NAME or trader:NAME [default: venue]."
+_PARTIES: Final = "venue, wristband:NUMBER, bar:NAME, till:NAME or trader:NAME [default: venue]."
 
 
 def preview_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -85,10 +85,17 @@ def adjust_command() -> None:
 @click.option("--decide", type=click.Choice([one.value for one in Verdict]), help="What to do with taps in doubt.")
 @click.option("--wristband", metavar="NUMBER", help="Only this wristband. --decide then also revises posted taps.")
 @click.option("--bar", metavar="NAME", help="The device that made the taps in doubt [default: the last writer].")
+@click.option("--night", type=click.IntRange(1), help="The night of the taps [default: the device's first open one].")
 @_NOTE
 @_signing_options
 def missing_taps(
-    names: tuple[str, ...], decide: str | None, wristband: str | None, bar: str | None, note: str, **options: Any
+    names: tuple[str, ...],
+    decide: str | None,
+    wristband: str | None,
+    bar: str | None,
+    night: int | None,
+    note: str,
+    **options: Any,
 ) -> None:
     """Post the taps that only wristbands show, and settle untrusted or interrupted ones.
 
@@ -101,7 +108,7 @@ def missing_taps(
     def draft(holdings: Holdings) -> AdjustmentPlan:
         resolve = partial(resolve_devices, open_authority(venue / AUTHORITY_DIRECTORY), venue)
         return plan_missing_taps(
-            holdings, resolve(names), verdict, wristband, resolve([bar])[-1] if bar else None, note
+            holdings, resolve(names), verdict, wristband, resolve([bar])[-1] if bar else None, note, night
         )
 
     _sign(draft, **options)
@@ -130,7 +137,8 @@ def paid(wristband: str, amount: str, note: str, **options: Any) -> None:
 def correct(amount: str, source: str, target: str, night: int | None, note: str, **options: Any) -> None:
     """Move an amount from one party to another.
 
-    A bar's amount counts as wristband sales, with commission. A trader's changes only what the trader is due.
+    A bar's amount counts as wristband sales, with commission, and a till's as top-ups. A trader's changes only what
+    the trader is due.
     """
     payer, payee = parse_party(source), parse_party(target)
     _sign(lambda holdings: plan_correction(holdings, amount, payer, payee, note, night), **options)

@@ -44,6 +44,10 @@ def _run(form: Submission, action: Callable[..., AdjustmentPlan]) -> Done:
     return Done(signed_text(plan), *(() if plan.adjustments else plan_notes(plan)), to="/adjustments")
 
 
+def _night(form: Submission) -> int | None:
+    return parse_night(form.text("night")) if form.text("night") else None
+
+
 def _sign(form: Submission, draft: Draft) -> Done:
     return _run(form, partial(adjust, draft=draft))
 
@@ -55,7 +59,9 @@ def missing_taps(form: Submission) -> Done:
     def draft(holdings: Holdings) -> AdjustmentPlan:
         known = holdings.views.devices.all()
         devices, bars = (find_registers(known, [*filter(None, form.all(name))]) for name in ("device", "bar"))
-        return plan_missing_taps(holdings, devices, verdict, form.text("wristband"), bars[-1] if bars else None)
+        return plan_missing_taps(
+            holdings, devices, verdict, form.text("wristband"), bars[-1] if bars else None, night=_night(form)
+        )
 
     return _sign(form, draft)
 
@@ -70,8 +76,7 @@ def paid(form: Submission) -> Done:
 def correct(form: Submission) -> Done:
     source, target = (parse_party(f"{form.text(side)}:{form.text(side + '_name')}") for side in ("from", "to"))
     amount, note = form.text("amount"), form.text("note")
-    night = parse_night(form.text("night")) if form.text("night") else None
-    return _sign(form, lambda holdings: plan_correction(holdings, amount, source, target, note, night))
+    return _sign(form, lambda holdings: plan_correction(holdings, amount, source, target, note, _night(form)))
 
 
 @routes.action("/adjustments/expire", "Finding the unclaimed balances")

@@ -54,7 +54,7 @@ def plan_tables(plan: AdjustmentPlan, title: str = "Adjustments to sign") -> Ite
 
 
 def _reason_label(adjustment: ManagerAdjustment) -> str:
-    state = "" if any(adjustment.amounts) else ", rejected" if adjustment.posts_taps else ", cancelled"
+    state = "" if any(adjustment.amounts) else ", no amount" if adjustment.posts_taps else ", cancelled"
     return REASON_LABELS[adjustment.reason] + state
 
 
@@ -72,9 +72,12 @@ def _tables(plan: AdjustmentPlan, title: str, items: Sequence[tuple[str, Manager
         totals = [(*key, f"{len(group):,}", *sums(group)) for key, group in sorted(groups.items())]
         yield Table(title, 2, [("Reason", "Bar or trader", "Count", *headings), *totals])
     if taps := sorted((one for _, one in items if one.posts_taps), key=lambda one: -max(map(abs, one.amounts))):
-        rows = [(wristband_number(one.card), party_label(plan, one), *sums([one])) for one in taps[:_ROWS_MAX]]
+        rows = [
+            (wristband_number(one.card), party_label(plan, one), str(one.night), *sums([one]))
+            for one in taps[:_ROWS_MAX]
+        ]
         subtitle = "By wristband" + (f", the largest {_ROWS_MAX} of {len(taps):,}" if len(taps) > _ROWS_MAX else "")
-        yield Table(subtitle, 2, [("Wristband", "Device", *headings), *rows])
+        yield Table(subtitle, 2, [("Wristband", "Device", "Night", *headings), *rows])
 
 
 def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
@@ -100,7 +103,8 @@ def manual_adjustments(plan: AdjustmentPlan) -> dict[str, tuple[str, ...]]:
         if one.reason in {Reason.PAID_BY_HAND, Reason.CORRECTION}:
             bar, rest = plan.labels.get(one.serial or 0, ""), "Venue" if one.reason is Reason.CORRECTION else "Guest"
             parties = (f"Wristband {wristband_number(one.card)}", bar, bar, one.trader, rest)
-            (_, source), *_, (amount, target) = sorted(zip((*one.amounts, -one.venue_cost_minor), parties, strict=True))
+            gains = one.wristband_minor, one.sales_minor, -one.top_ups_minor, one.trader_minor, -one.venue_cost_minor
+            (_, source), *_, (amount, target) = sorted(zip(gains, parties, strict=True))
             described[adjustment_id(one)] = source, target, plan.currency.format(amount), one.note
     return described
 

@@ -49,11 +49,13 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     for card in sorted(views.cards.known_cards()):
         payable = assess_payable(views, card, read_entry)
         kept_minor += payable.held_back_minor
-        if card in claimed or card in unfinished or payable.holds:
+        account = views.cards.account(card)
+        earlier_minor = sum(one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.EXPIRY)
+        if earlier_minor and account.balance_minor < 0:  # A late entry has spent part of it.
+            drafts.append(expiry(card=card, wristband_minor=min(0, earlier_minor - account.balance_minor)))
+        elif card in claimed or payable.holds:
             kept_minor += payable.amount_minor
         elif payable.amount_minor:
-            bodies = (signed.body for signed in views.cards.account(card).adjustments)
-            earlier_minor = sum(one.wristband_minor for one in bodies if one.reason is Reason.EXPIRY)
             drafts.append(expiry(card=card, wristband_minor=earlier_minor - payable.amount_minor))
     kept = event_config(views).currency.format(kept_minor)
     note = f"{kept} stays owed, on wristbands that have a claim, an open case or missing taps."

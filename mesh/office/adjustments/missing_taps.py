@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.entries.night_mark import SignOffType
@@ -13,12 +14,21 @@ from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
-from mesh.remedies import SettleMissingTaps, UseNewestRules, advise
+from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise
 from mesh.shell.devices.device import Device
 from mesh.views.adjusting import Doubt, TapSearch, Verdict
 from mesh.views.night.holdings import Holdings
+from mesh.views.night.nights import find_nights
+from mesh.views.night.scope import select_night
 from mesh.views.unfinished_top_ups import listed_top_ups
 from mesh.views.wristbands.number import find_wristband
+
+_MAY_BE_REPLACEMENTS: Final = advise(
+    "A new wristband's first top-up may really be a replacement. Ask the till's staff. To move the old wristband's "
+    "balance to that till, ",
+    CorrectAmount(),
+    ".",
+)
 
 
 def plan_missing_taps(
@@ -28,6 +38,7 @@ def plan_missing_taps(
     wristband: str | None = None,
     bar: DeviceCertificate | None = None,
     note: str = "",
+    night: int | None = None,
 ) -> AdjustmentPlan:
     """Plan for the taps of some devices, or else of all that have been written off, retired or revoked.
 
@@ -48,7 +59,11 @@ def plan_missing_taps(
             drafts.append(draft)
         else:
             undecided.append(found)
-    return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided)
+    if night is not None:
+        select_night(find_nights(views), night)
+    has_issues = any(one.gap and one.gap.first_seq == 1 and one.top_ups_minor > 0 for one in drafts)
+    noted = (replace(draft, note=note, night=night or draft.night) for draft in drafts)
+    return make_plan(views, noted, undecided, [_MAY_BE_REPLACEMENTS] if has_issues else [])
 
 
 def sign_off_and_post(

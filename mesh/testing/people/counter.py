@@ -19,6 +19,7 @@ from reader.tap.commands import NewOrder, VoidLastSale
 from reader.tap.events import Amber, Balance, Green, Red, Screen, TapNotice
 from reader.tap.phases import Idle, Unfinished
 
+_RECORDED: Final = {TapNotice.COUNTS_AS_PAID, TapNotice.CREDIT_POSTED}
 _FLOWS: Final = {
     Operation.ISSUE: Flow.PAID_IN,
     Operation.TOP_UP: Flow.PAID_IN,
@@ -119,7 +120,7 @@ class Counters:
         return screen
 
     def attend(self) -> None:
-        """Let the readers settle torn credits whose wristbands have been replaced."""
+        """Let the readers settle torn credits whose wristbands have been read elsewhere, or replaced."""
         for station in {place: None for place, _, _ in self._open_credits.values() if place in self.venue.readers}:
             while screens := station.tick():
                 self._observe(station, self._confirm(station, screens))
@@ -199,7 +200,7 @@ class Counters:
         """Note the taps that the device has now recorded, and hand back what was paid for those that it aborted."""
         still_open = {intent.tap_id for intent in station.checkout.machine.torn_intents}
         recorded = {screen.intent.tap_id for screen in screens if isinstance(screen, Green)}
-        recorded |= {one.tap_id for one in screens if isinstance(one, Amber) and one.notice is TapNotice.COUNTS_AS_PAID}
+        recorded |= {one.tap_id for one in screens if isinstance(one, Amber) and one.notice in _RECORDED}
         for tap_id, (place, person, _) in list(self._open_credits.items()):
             if place is station and tap_id not in still_open:
                 del self._open_credits[tap_id]
