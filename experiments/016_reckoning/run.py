@@ -108,6 +108,8 @@ class Ledger:
     payouts: list[payout_audit.Payout] = field(default_factory=list)
     in_suspense: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
     """The change of balance of each tap that was posted to suspense, by (wristband, hash prefix of its new record)."""
+    credited_top_ups: Counter[bytes] = field(default_factory=Counter)
+    """By the till's key id."""
     adjustments: dict[bytes, list[adjustment_audit.Adjustment]] = field(default_factory=dict)
     """Those in effect, by wristband. They are in `accounts` and `balances`, but not in `by_device` or `registers`."""
 
@@ -298,7 +300,9 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
         ledger.claimed.update(claim[:2] for claim in (*own.reimbursements, *own.decisions))
         credit = history_audit.reimburse(history, own.reimbursements, own.decisions)
         posted = adjustment_audit.posted_top_ups(ledger.adjustments.get(wristband, []))
-        credit += max(0, history_audit.credit_missing_top_ups(history, own.top_up_credits) - posted)
+        by_till = history_audit.credit_missing_top_ups(history, own.top_up_credits, posted)
+        ledger.credited_top_ups += by_till
+        credit += by_till.total()
         if credit:
             ledger.balances[wristband] += credit
             ledger.accounts["borne_by_venue"] += credit

@@ -113,7 +113,8 @@ def _night_money(report: NightReport, wording: Wording) -> dict[str, Iterable[st
     title = "after the end of the event" if report.scope is ScopeKind.CORRECTIONS else f"in night {report.night}"
     money, totals = report.money, report.totals
     top_ups = _amount_lines({"top-ups less payouts": money.top_ups_minor}, wording)
-    unpaid = {"lost": totals.lost_minor, "in suspense": totals.suspense_minor, "at risk": totals.at_risk_minor}
+    suspense_minor = totals.suspense_minor + totals.untrusted_top_ups_minor
+    unpaid = {"lost": totals.lost_minor, "in suspense": suspense_minor, "at risk": totals.at_risk_minor}
     event = {"owed to guests": report.owed_to_guests_minor} | {key: minor for key, minor in unpaid.items() if minor}
     return {
         f"Sales less refunds {title}": _summed_lines(_label_places(report.sales_places()), wording),

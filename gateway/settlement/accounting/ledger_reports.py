@@ -30,11 +30,12 @@ from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.tables import Tables
 from mesh.entries.catalogue import Catalogue
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.transaction import Transaction
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
-from mesh.views.night.missing_money import sum_missing_sales
+from mesh.views.night.missing_money import sum_missing_sales, sum_unposted_changes
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.night.shifts import RegisterShift
@@ -44,7 +45,7 @@ from mesh.views.wristbands.caps import CapViolation
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.cases import assess_cases, read_tap
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
-from mesh.views.wristbands.losses import TOP_UP_REASONS
+from mesh.views.wristbands.losses import TOP_UP_REASONS, LossAccount
 from mesh.views.wristbands.reissues import paid_before_reissue_minor
 
 _UNLIMITED: Final = 2**63 - 1
@@ -310,6 +311,16 @@ class LedgerReports:
         """Infer the taps whose entries have not arrived from the gaps of all wristbands."""
         cases, wristbands = self.cases(), gap_candidates(self._rows, self._ingest.sightings.cards())
         return find_missing_taps(self._rows.prefetch_taps(wristbands), partial(cases.wristband_source, cases.authors()))
+
+    def owed_to_guests(self, posted_minor: int, missing_sales_minor: int) -> int:
+        """Return the sum of the balances that tills show. Earlier accounting rules deduct only the missing sales."""
+        if self._logs.rules_version() < RULES_ADJUSTMENTS:
+            return max(0, posted_minor - missing_sales_minor)
+        in_suspense = (loss.card for loss in self.losses() if loss.account is LossAccount.SUSPENSE)
+        wristbands = gap_candidates(self._rows, [*self._ingest.sightings.cards(), *in_suspense])
+        return posted_minor + sum_unposted_changes(
+            self.cases().wristband_source(), self._rows.prefetch_taps(wristbands)
+        )
 
     def missing_sales(self) -> int:
         """Return the sales that only wristbands show, which the night report does not count as owed to guests."""

@@ -38,7 +38,9 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
     totals, conflicts = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX)
     reimbursements = ledger.reports.borne_by_venue(LISTED_MAX)
     risk, credited_minor = total_risk(ledger, totals, conflicts), ledger.reports.credited_top_ups()
-    owed_minor = max(0, -totals.accounts[Account.CARD_LIABILITY] - ledger.reports.missing_sales())
+    posted_minor = -totals.accounts[Account.CARD_LIABILITY]
+    missing_minor = min(ledger.reports.missing_sales(), posted_minor)
+    owed_minor = ledger.reports.owed_to_guests(posted_minor, missing_minor)
     money: MoneyFormat = str if config is None else partial(format_plain_amount, currency=config.currency)
     with_code: MoneyFormat = str if config is None else config.currency.format
     return join_sections(
@@ -46,7 +48,9 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
         _title_lines(config, totals),
         format_section("Summary", _summary_lines(owed_minor, takings, risk, with_code)),
         format_section("Warnings", incidents.warning_lines(ledger, overview, config, reimbursements)),
-        format_section("Wristband money", _reconciliation_lines(totals, credited_minor, owed_minor, money)),
+        format_section(
+            "Wristband money", _reconciliation_lines(totals, credited_minor, missing_minor, owed_minor, money)
+        ),
         format_section("Owed to each bar", _owed_lines(takings, money)),
         deposit_lines(takings, money),
         drawer_lines(takings, money),
@@ -84,7 +88,7 @@ def _summary_lines(owed_minor: int, takings: TakingsReport, risk: Risk, money: M
 
 
 def _reconciliation_lines(
-    totals: LedgerTotals, credited_minor: int, owed_minor: int, money: MoneyFormat
+    totals: LedgerTotals, credited_minor: int, missing_minor: int, owed_minor: int, money: MoneyFormat
 ) -> Iterator[str]:
     """Yield the accounts as a calculation that leads from the top-ups to the amount owed to guests."""
     accounts = totals.accounts
@@ -93,11 +97,12 @@ def _reconciliation_lines(
         "- Top-ups rejected by a manager": max(0, -credited_minor),
         "+ Reimbursed by the venue": accounts[Account.BORNE_BY_VENUE] - credited_minor,
         "+ Spent beyond the balance (lost)": accounts[Account.LOSS],
+        "+ Other taps not posted": owed_minor + missing_minor + accounts[Account.CARD_LIABILITY],
         "+ In suspense": accounts[Account.SUSPENSE],
         "+ Unmatched transfers to replacement wristbands": accounts[Account.MOVED],
     }
     payouts = {
-        "- Sales not synced": -accounts[Account.CARD_LIABILITY] - owed_minor,
+        "- Sales not synced": missing_minor,
         "- Bank payouts": -accounts[Account.BANK_PAYOUTS],
         "- Donations": -accounts[Account.DONATIONS],
         "- Paid by hand": -accounts[Account.PAID_BY_HAND],

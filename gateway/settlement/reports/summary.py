@@ -54,6 +54,8 @@ class ClosingSummary:
     """The sum of the positive posted balances."""
     missing_sales_minor: int
     """The part of that which wristbands show to be spent."""
+    owed_to_guests_minor: int
+    """The sum of the balances that tills and guests see, which include the taps that are not posted."""
     lost_minor: int
     """The part of the sales, payouts and balances that no guest paid in: reimbursements and overdrafts."""
     suspense_minor: int
@@ -76,8 +78,8 @@ class ClosingSummary:
     finality: Finality
 
     @property
-    def owed_to_guests_minor(self) -> int:
-        return self.owed_minor - self.missing_sales_minor
+    def other_unposted_minor(self) -> int:
+        return self.owed_to_guests_minor - (self.owed_minor - self.missing_sales_minor)
 
     @property
     def paid_in_minor(self) -> int:
@@ -111,6 +113,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     all_balances, untrusted_minor = reports.wristband_balances(), reports.untrusted_top_ups()
     balances = [balance for balance in all_balances.values() if balance > 0]
     in_suspense = [loss.amount_minor for loss in reports.losses() if loss.account is LossAccount.SUSPENSE]
+    missing_sales_minor = min(reports.missing_sales(), sum(balances))
     return ClosingSummary(
         **_common_fields(config, reports.takings(), ledger.payouts.all()),
         **_unattributed_fields(reports.missing_taps(), [*in_suspense, accounts[Account.MOVED], untrusted_minor]),
@@ -123,7 +126,8 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         expired_minor=-accounts[Account.EXPIRED],
         trader_corrections_minor=-accounts[Account.TRADER_CORRECTIONS],
         owed_minor=sum(balances),
-        missing_sales_minor=min(reports.missing_sales(), sum(balances)),
+        missing_sales_minor=missing_sales_minor,
+        owed_to_guests_minor=reports.owed_to_guests(sum(balances), missing_sales_minor),
         lost_minor=risk.lost_minor,
         suspense_minor=accounts[Account.SUSPENSE] + accounts[Account.MOVED] + untrusted_minor,
         owed_wristbands=len(balances),
@@ -141,7 +145,7 @@ def replica_summary(
     `owed_wristbands` and `paid_before_reissue_minor` are left at zero, because they need every account.
     """
     totals, taken, untrusted_minor = report.totals, takings.total(), wristbands.untrusted_top_ups_minor
-    source, missing_sales_minor = TapReader(holdings).source, wristbands.balance_minor - report.owed_to_guests_minor
+    source, missing_sales_minor = TapReader(holdings).source, min(totals.missing_sales_minor, wristbands.balance_minor)
     missing = find_missing_taps({*wristbands.with_gaps, *wristbands.replaced}, lambda: source)
     in_suspense = [loss.amount_minor for _, loss, _ in wristbands.losses if loss.account is LossAccount.SUSPENSE]
     return ClosingSummary(
@@ -157,6 +161,7 @@ def replica_summary(
         trader_corrections_minor=report.adjusted.traders_minor,
         owed_minor=wristbands.balance_minor,
         missing_sales_minor=missing_sales_minor,
+        owed_to_guests_minor=report.owed_to_guests_minor,
         lost_minor=totals.lost_minor,
         suspense_minor=totals.suspense_minor + untrusted_minor,
         at_risk_minor=totals.at_risk_minor,
@@ -207,7 +212,7 @@ def summary_fields(summary: ClosingSummary) -> dict[str, object]:
         "exponent": summary.currency.exponent,
         "paid_in_minor": summary.paid_in_minor,
         **amounts,
-        "owed_to_guests_minor": summary.owed_to_guests_minor,
+        "other_unposted_minor": summary.other_unposted_minor,
         "has_unattributed": summary.has_unattributed,
         "owed_wristbands": summary.owed_wristbands,
         "difference_minor": summary.difference_minor,

@@ -29,6 +29,7 @@ def use_rows(summary: ClosingSummary) -> dict[str, int]:
     return {
         "  Wristband sales less refunds": summary.sold_minor,
         **_term("Sales not synced", summary.missing_sales_minor),
+        **_term("Other taps not posted", -summary.other_unposted_minor),
         **_term("Corrections for traders", summary.trader_corrections_minor),
         "+ Paid out in cash": summary.cash_payouts_minor,
         "+ Paid out by bank transfer": summary.bank_payouts_minor,
@@ -43,14 +44,16 @@ def use_rows(summary: ClosingSummary) -> dict[str, int]:
 
 
 def information_rows(summary: ClosingSummary) -> dict[str, int]:
+    added_minor = max(0, summary.other_unposted_minor)
+    deducted_minor = summary.missing_sales_minor + max(0, -summary.other_unposted_minor)
     amounts = {
         "Payouts signed, but not yet exported": summary.pending_minor,
         "Transfers returned by the bank": summary.returned_minor,
         "Payouts in doubt, counted as owed": summary.in_doubt_minor,
         "Reissued after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
         "At risk in open cases": summary.at_risk_minor,
-        "Debits not synced, still counted as owed": summary.unsynced_debits_minor - summary.missing_sales_minor,
-        "Credits not synced, not counted as owed": summary.unsynced_credits_minor,
+        "Debits not synced, still counted as owed": summary.unsynced_debits_minor - deducted_minor,
+        "Credits not synced, not counted as owed": summary.unsynced_credits_minor - added_minor,
     }
     return {label: amount_minor for label, amount_minor in amounts.items() if amount_minor > 0}
 
@@ -86,6 +89,8 @@ def _notes(summary: ClosingSummary) -> Iterator[str]:
         yield "Note: Losses are subtracted because the venue, not a guest, paid for that part of the amounts above."
     if summary.suspense_minor:
         yield "Note: Money in suspense cannot be attributed to a guest. 'tapmesh settlement show' lists it."
+    if summary.untrusted_top_ups_minor:
+        yield "Note: The ledger's suspense account also holds the top-ups after a cutoff, as a negative amount."
 
 
 def _term(label: str, amount_minor: int) -> dict[str, int]:

@@ -12,6 +12,7 @@ from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.log_flags import stated_night
 from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
+from mesh.entries.manager_adjustment import Reason
 from mesh.entries.night import CloseBody
 from mesh.entries.night_mark import NightEvent, NightMark
 from mesh.entries.sale import LineKind, decode_sale
@@ -20,6 +21,7 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.office.traders.cutoff import unfounded_entries
 from mesh.office.traders.figures import AppliedAdjustment, Figures, amount_due, compute_figures, night_amounts
 from mesh.office.traders.statement import BarNight, CloseReference, LogRange
+from mesh.office.traders.top_up_credits import credit_adjustments
 from mesh.views.night.adjustments import night_adjustments
 from mesh.views.night.completeness import measure_nights
 from mesh.views.night.division import DeviceNight, DeviceProgress
@@ -110,10 +112,13 @@ class BarNightReader:
         missing = find_missing_on_wristbands(holdings, taps, wristbands.with_gaps)
         before_reissues = find_missing_before_reissues(holdings, taps, wristbands.replaced)
         self._gaps_minor = unposted_amounts(holdings.views, missing, before_reissues)
-        self._doubted = doubted_devices(missing, NightIndex(self.nights))
+        index = NightIndex(self.nights)
+        self._doubted = doubted_devices(missing, index)
         self.adjustments = night_adjustments(holdings.views, self.nights)
         self._adjusted = defaultdict[tuple[int | None, int], list[AppliedAdjustment]](list)
-        for one in self.adjustments:
+        bodies = (one.body for one in self.adjustments)
+        self._accepted = {one.subject for one in bodies if one.reason is Reason.UNTRUSTED_TAP and one.wristband_minor}
+        for one in (*self.adjustments, *credit_adjustments(holdings.views, index.newest)):
             if one.body.sales_minor or one.body.top_ups_minor:
                 self._adjusted[one.body.serial, one.night].append(AppliedAdjustment.of(one))
         self._progress = {
@@ -153,7 +158,7 @@ class BarNightReader:
         for excerpt in self._excerpts(progress.part.spans):
             posted = list(excerpt.posted(root))
             repeated = [one for one in posted if one[KIND] == Kind.SALE and read_sale(one[BODY])[1] in nonces]
-            unfounded = list(unfounded_entries(self._after_cutoff(excerpt, posted)))
+            unfounded = list(unfounded_entries(self._after_cutoff(excerpt, posted), self._accepted))
             excerpts.append(excerpt.without([*repeated, *unfounded]))
             entries += excerpts[-1].posted(root) if repeated or unfounded else posted
             cut_off += len(unfounded)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from mesh.core.chain import Fields
 from mesh.core.kinds import Kind, Operation
@@ -11,14 +11,16 @@ from mesh.entries.fields import BODY, KIND
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import decode_sale
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.entries.transaction import HASH_PREFIX_BYTES
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.views.sales.journal import CASH_IN_OPERATIONS
 
 
-def unfounded_entries(after_cutoff: Iterable[Fields]) -> Iterator[Fields]:
+def unfounded_entries(after_cutoff: Iterable[Fields], accepted: Container[bytes] = ()) -> Iterator[Fields]:
     """Yield the taps and receipts of one log that do not count, because a thief may have made them up.
 
     Only wristband and voucher sales count, and refunds of those same sales. A thief thus cannot take a trader's money.
+    A tap also counts if a manager has accepted it: `accepted` has the hash prefixes of the records that those wrote.
     """
     refundable, excluded_taps = Counter[bytes](), set[bytes]()
 
@@ -35,7 +37,7 @@ def unfounded_entries(after_cutoff: Iterable[Fields]) -> Iterator[Fields]:
                 counts = post(decode_record(tap.written[:RECORD_BYTES]).card, sign * tap.amount_minor)
             else:
                 counts = tap.operation not in {*CASH_IN_OPERATIONS, Operation.PAYOUT}
-            if not counts:
+            if not counts and record_hash(tap.written[:RECORD_BYTES])[:HASH_PREFIX_BYTES] not in accepted:
                 excluded_taps.add(tap.tap_id)
                 yield fields
         elif fields[KIND] == Kind.SALE:

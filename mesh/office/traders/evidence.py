@@ -9,7 +9,7 @@ from __future__ import annotations
 from binascii import hexlify
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -25,7 +25,9 @@ from mesh.entries.manager_adjustment import MANAGER_ADJUSTMENT, ManagerAdjustmen
 from mesh.entries.night import CloseBody, decode_close
 from mesh.entries.night_mark import NightEvent, decode_night_mark
 from mesh.entries.tap_body import decode_abort, decode_tap
+from mesh.entries.top_up_credit import TOP_UP_CREDIT, TopUpCredit
 from mesh.entries.transaction import HASH_PREFIX_BYTES
+from mesh.entries.wristband_record import key_id
 from mesh.errors import PeerError
 from mesh.office.traders.bar_nights import Excerpt, count_missing
 from mesh.office.traders.documents import render_html
@@ -41,6 +43,7 @@ from mesh.office.traders.statement import (
     decode_statement,
     encode_statement,
 )
+from mesh.office.traders.top_up_credits import as_adjustment
 from mesh.shell.archive.container import ZipType, create_signed_zip, open_signed_zip
 from mesh.shell.archive.logs import archived_log_ids, log_member, read_log
 from mesh.shell.identity.keys import Identity
@@ -51,6 +54,7 @@ from mesh.views.night.holdings import Holdings
 
 EVIDENCE: Final = ZipType("statement", Domain.TRADER_STATEMENT, "tapmesh traders statement")
 DOCUMENT_BYTES_MAX: Final = 64 * 2**20
+_SERIAL_DIGITS_MAX: Final = 48
 _DATA: Final = "statement.json"
 _HTML: Final = "statement.html"
 _CSV: Final = "statement.csv"
@@ -202,29 +206,34 @@ class _EvidenceLogs:
                 found.append(batch.front(last - batch.first_seq + 1).tail(first - batch.first_seq))
         return found
 
-    def adjustments(self, log: str) -> Iterator[NightAdjustment]:
-        """Yield the adjustments in a log, each in the night that it names. Only a manager may sign any."""
+    def adjustments(self, log: str) -> Iterator[tuple[tuple[str, int, str], ManagerAdjustment | TopUpCredit]]:
+        """Yield a log's adjustments and top-up credits, each after its log, seq and id. Only a manager may sign any."""
         log_id = bytes.fromhex(log)
         for batch in read_log(self._archive, log_id):
             for entry_id, (_, _, seq, _, _, kind, data) in zip(batch.ids, batch.fields, strict=True):
+                position = log, seq, entry_id[:HASH_PREFIX_BYTES].hex()
                 if kind == Kind.MANAGER_ADJUSTMENT:
-                    body = MANAGER_ADJUSTMENT.read_valid(data, self.geneses[log_id], self.root)
-                    yield NightAdjustment(body.night, log_id, seq, entry_id[:HASH_PREFIX_BYTES], body)
+                    yield position, MANAGER_ADJUSTMENT.read_valid(data, self.geneses[log_id], self.root)
+                elif kind == Kind.TOP_UP_CREDIT:
+                    yield position, TOP_UP_CREDIT.read_valid(data, self.geneses[log_id], self.root)
 
 
 def _verify_adjustments(contents: Contents, logs: _EvidenceLogs) -> None:
     """Check that a manager signed each adjustment for that bar or trader, and that it counts once."""
-    signed = {
-        one.entry_id.hex(): one for log in {one.log for one in contents.adjustments} for one in logs.adjustments(log)
-    }
+    signed = dict(one for log in {one.log for one in contents.adjustments} for one in logs.adjustments(log))
+    key_ids = {str(one.certificate.serial): key_id(one.certificate.log_key) for one in logs.geneses.values()}
 
-    def read(claimed: AppliedAdjustment, night: int) -> ManagerAdjustment:
-        entry = signed.get(claimed.id)
-        if entry is None or entry.night < night or AppliedAdjustment.of(entry._replace(night=night)) != claimed:
-            raise BadStatement(f"an adjustment of night {night} differs from its entry")
-        return entry.body
+    def read(claimed: AppliedAdjustment, night: int, serial: str = "") -> ManagerAdjustment:
+        body = signed.get((claimed.log, claimed.seq, claimed.id))
+        if isinstance(body, TopUpCredit) and serial.isdecimal() and key_ids.get(serial, body.till) == body.till:
+            body = replace(as_adjustment(body, int(serial[:_SERIAL_DIGITS_MAX]), claimed.top_ups_minor), night=night)
+        if isinstance(body, ManagerAdjustment) and night <= body.night:
+            entry = NightAdjustment(night, bytes.fromhex(claimed.log), claimed.seq, bytes.fromhex(claimed.id), body)
+            if AppliedAdjustment.of(entry) == claimed:
+                return body
+        raise BadStatement(f"an adjustment of night {night} differs from its entry")
 
-    of_bars = [(read(one, bar.night), bar.serial) for bar in contents.bars for one in bar.adjustments]
+    of_bars = [(read(one, bar.night, bar.serial), bar.serial) for bar in contents.bars for one in bar.adjustments]
     corrections = [read(one, one.night) for one in contents.corrections]
     if any(str(body.serial) != serial for body, serial in of_bars):
         raise BadStatement("it counts an adjustment of another bar")

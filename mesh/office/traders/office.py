@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.device.own_logs import EntryDraft
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.trader import RULES_TRADERS, Assignment, IssuedStatement, Payment
 from mesh.errors import StorageError
 from mesh.formatting.labels import format_time
@@ -115,8 +116,10 @@ class TraderOffice:
     def _require_adjustments(self) -> None:
         """A source that is older than the office's adjustments would silently undo them."""
         cards = self.manager.views.cards
-        log_ids = cards.log_ids()
-        if any(self.sales.held_seq(log_ids[one.log]) < one.seq for one in cards.adjustments()):
+        log_ids, positions = cards.log_ids(), [(one.log, one.seq) for one in cards.adjustments()]
+        if cards.rules() >= RULES_ADJUSTMENTS:
+            positions += [(one.log, one.seq) for one, _ in cards.top_up_credits()]
+        if any(self.sales.held_seq(log_ids[log]) < seq for log, seq in positions):
             raise Refused(
                 f"{self.sales.certificate.name} lacks adjustments that this office has, so no statement was issued. "
                 "Sync first, or use a newer source"

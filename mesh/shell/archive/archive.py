@@ -251,7 +251,8 @@ def _compare_cases(stated: dict[str, Any], computed: dict[str, Any]) -> Iterator
         if stated_ids is None or not set(stated_ids) <= set(_select(computed["cases"], ["id"]) or ()):
             yield "cases"
         return
-    if stated["totals"] != computed["totals"]:
+    later_keys = {"other_unposted_minor": 0, "untrusted_top_ups_minor": 0}
+    if not isinstance(stated["totals"], dict) or later_keys | stated["totals"] != computed["totals"]:
         yield "totals"
     if _select(stated.get("cases"), _CASE_KEYS) != _select(computed["cases"], _CASE_KEYS):
         yield "cases"

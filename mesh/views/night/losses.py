@@ -106,7 +106,9 @@ def shorten_losses(losses: Iterable[Loss]) -> Iterator[Loss]:
             yield Loss(rest[0].account, reason.value, text, _total(rest), None, _only_device(rest))
 
 
-def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wording, rules: int) -> Iterator[Problem]:
+def loss_problems(
+    losses: Iterable[Loss], cases: Sequence[Case], wording: Wording, rules: int, untrusted_top_ups_minor: int = 0
+) -> Iterator[Problem]:
     """Yield one problem for each reason. Credits, and the losses of resolved cases, need no action."""
     resolved = {case.wristband for case in cases} - {case.wristband for case in cases if case.resolution is None}
     undecided = (loss for loss in losses if loss.account != LossAccount.LOSS or loss.wristband not in resolved)
@@ -120,6 +122,9 @@ def loss_problems(losses: Iterable[Loss], cases: Sequence[Case], wording: Wordin
             subject = device or f"{len(group):,} items"
             detail = f"{len(group):,} times{f' at {device}' if device else ''}: {REASON_TEXTS[reason]}."
         text = f"{wording.money(amount_minor)} {_HEADINGS[first.account]}. {detail}"
+        if reason is LossReason.REVOKED_DEVICE and untrusted_top_ups_minor:
+            top_ups, rest = map(wording.money, (untrusted_top_ups_minor, amount_minor + untrusted_top_ups_minor))
+            text = f"{rest} is in suspense, besides {top_ups} in top-ups after a revoked till's cutoff. {detail}"
         remedy = _REMEDIES[reason]
         if rules >= RULES_ADJUSTMENTS and reason in _SETTLE_WHEN:
             remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))

@@ -23,6 +23,7 @@ from mesh.views.night.registers import MoneyLog
 from mesh.views.night.scope import NightIndex
 from mesh.views.night.wristbands import TapReader
 from mesh.views.wristbands.gap_search import HistoryGap, find_gaps
+from mesh.views.wristbands.statement import wristband_statement
 from mesh.views.wristbands.witnesses import WitnessedRecord, WristbandSource, WriterProof
 
 
@@ -36,6 +37,8 @@ class MissingMoney:
     shared_debits_minor: int = 0
     shared_credits_minor: int = 0
     """Both are sums of several consecutive writes, of which this device made at least the last."""
+    voided_minor: int = 0
+    """The part of both shared sums that may be sales and their voids."""
     settled: dict[bytes, int] = field(default_factory=dict)
     """The sales less voids that the ledger has acknowledged, by log id."""
     witnesses: list[tuple[bytes, int]] = field(default_factory=list)
@@ -44,6 +47,16 @@ class MissingMoney:
     @property
     def settled_minor(self) -> int:
         return sum(self.settled.values())
+
+    @property
+    def spent_minor(self) -> int:
+        return self.debits_minor + self.shared_debits_minor - self.voided_minor
+
+    @property
+    def shown_minor(self) -> int:
+        """All that wristbands show. Voided sales count only if there is nothing else, as their gap is still open."""
+        gross_minor = self.debits_minor + self.credits_minor + self.shared_debits_minor + self.shared_credits_minor
+        return gross_minor - 2 * self.voided_minor or gross_minor
 
     @property
     def at_least_minor(self) -> int:
@@ -79,13 +92,30 @@ def find_missing_on_wristbands(
         else:
             found.shared_debits_minor += debits_minor
             found.shared_credits_minor += credits_minor
+            found.voided_minor += _voided_minor(gap, holdings.views.money_rules())
     return missing
 
 
 def sum_missing_sales(views: DeviceViews, source: WristbandSource, cards: Iterable[bytes]) -> int:
     """Return the night report's missing sales at the ledger. `views` needs no money entries."""
-    gaps = _proven_gaps(views, source, cards)
-    return sum(_amounts(gap)[1] for gap in gaps if Role.READER in gap.witness.writers[0].roles)
+    gaps = (gap for gap in _proven_gaps(views, source, cards) if Role.READER in gap.witness.writers[0].roles)
+    return sum(_amounts(gap)[1] - _voided_minor(gap, views.money_rules()) for gap in gaps)
+
+
+def sum_unposted_changes(source: WristbandSource, cards: Iterable[bytes]) -> int:
+    """Return what gaps add to the positive posted balances, as tills and guests see them; negative for spending."""
+    total_minor = 0
+    for card in cards:
+        posted_minor = source.cards.account(card).balance_minor
+        total_minor += max(0, posted_minor + wristband_statement(source, card).unposted_minor) - max(0, posted_minor)
+    return total_minor
+
+
+def _voided_minor(gap: HistoryGap, rules: int) -> int:
+    """Only a till can top up, so the credits of another device's gap count as voids if its sales cover them."""
+    _, debits_minor, credits_minor = _amounts(gap)
+    is_void = Role.TILL not in gap.witness.writers[0].roles and credits_minor <= debits_minor
+    return credits_minor if is_void and rules >= RULES_ADJUSTMENTS else 0
 
 
 def _proven_gaps(views: DeviceViews, source: WristbandSource, cards: Iterable[bytes]) -> Iterator[HistoryGap]:
@@ -121,7 +151,7 @@ def unposted_amounts(
     amounts = before_reissues.copy()
     for serial, one in missing.items():
         if serial is not None:
-            amounts[serial] += one.debits_minor + one.credits_minor + one.shared_debits_minor + one.shared_credits_minor
+            amounts[serial] += one.shown_minor
     return +amounts if views.money_rules() >= RULES_ADJUSTMENTS else Counter()
 
 

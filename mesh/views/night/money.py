@@ -11,6 +11,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.core.kinds import SELLING, Role
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.remedies import SettleMissingTaps, advise
 from mesh.views.night.adjustments import adjusted_takings, night_adjustments, sum_adjustments
@@ -23,6 +24,7 @@ from mesh.views.night.missing_money import (
     doubted_devices,
     find_missing_before_reissues,
     find_missing_money,
+    sum_unposted_changes,
     unposted_amounts,
 )
 from mesh.views.night.registers import LogTotals, read_registers
@@ -90,6 +92,13 @@ class EventMoney:
         shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
         self._shifts = adjust_drawers(shifts, self._adjustments, nights)
         self._losses = list_losses(holdings, self.wristbands.losses)
+        self._other_unposted_minor = self._untrusted_top_ups_minor = 0
+        if holdings.views.money_rules() >= RULES_ADJUSTMENTS:
+            in_suspense = (card for card, loss, _ in self.wristbands.losses if loss.account is LossAccount.SUSPENSE)
+            cards = {*self.wristbands.with_gaps, *self.wristbands.replaced, *in_suspense}
+            sales_minor = sum(found.spent_minor for found in _of_readers(holdings, missing))
+            self._other_unposted_minor = sum_unposted_changes(reader.source, cards) + sales_minor
+            self._untrusted_top_ups_minor = self.wristbands.untrusted_top_ups_minor
 
     def section(self, number: int, *, night_only: bool = False) -> MoneySection:
         """Return the amounts for a night. With `night_only`, the sales and top-ups of other nights are left out."""
@@ -99,7 +108,8 @@ class EventMoney:
         closed = {str(part.device.serial) for part in self._nights[number - 1].devices if part.close is not None}
         places = _places(holdings, amounts, wristbands.balance_minor)
         doubted = doubted_devices(event.missing, self._index)
-        unposted = dict(self._unposted_problems(doubted))
+        unposted, rules = dict(self._unposted_problems(doubted)), holdings.views.money_rules()
+        other_nights_minor = event.unsettled_missing_minor - amounts.unsettled_missing_minor
         return MoneySection(
             devices=_money_by_device(holdings, amounts),
             places=places,
@@ -107,12 +117,14 @@ class EventMoney:
                 _totals(_sum_stored(amounts.stored), places, self._losses, self._cases),
                 bank_payouts_minor=wristbands.bank_payouts_minor,
                 donations_minor=wristbands.donations_minor,
+                other_unposted_minor=self._other_unposted_minor - other_nights_minor * (rules >= RULES_ADJUSTMENTS),
+                untrusted_top_ups_minor=self._untrusted_top_ups_minor,
             ),
             drawers=tuple(drawers),
             losses=tuple(shorten_losses(self._losses)),
             problems=(
                 *drawer_problems(drawers, closed, wording),
-                *loss_problems(self._losses, self._cases, wording, holdings.views.money_rules()),
+                *loss_problems(self._losses, self._cases, wording, rules, self._untrusted_top_ups_minor),
                 *charge_problems(holdings, wristbands.replaced, wording),
                 *top_up_problems(holdings, wording),
                 *unposted.values(),
@@ -226,14 +238,14 @@ def _totals(stored: Totals, places: MoneyPlaces, losses: Sequence[Loss], cases: 
     )
 
 
+def _of_readers(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) -> list[MissingMoney]:
+    readers = {device.serial for device in holdings.views.devices.all() if Role.READER in device.roles}
+    return [found for serial, found in missing.items() if serial in readers]
+
+
 def _unsettled_missing_sales(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) -> int:
     """Return the spending that wristbands show, less any that the ledger may have. A till's debits are payouts."""
-    readers = {device.serial for device in holdings.views.devices.all() if Role.READER in device.roles}
-    spent_minor = sum(
-        max(0, found.debits_minor + found.shared_debits_minor - found.settled_minor)
-        for serial, found in missing.items()
-        if serial in readers
-    )
+    spent_minor = sum(max(0, found.spent_minor - found.settled_minor) for found in _of_readers(holdings, missing))
     return max(0, spent_minor - missing.get(None, MissingMoney()).settled_minor)
 
 
@@ -249,7 +261,7 @@ def _unattributed_problems(
     for device in (one for one in holdings.views.devices.all() if one.serial not in given_up):
         amounts[device.name] += before_reissues[device.serial]
         if (found := missing.get(device.serial)) is not None and not found.settled_minor:
-            amounts[device.name] += found.shared_debits_minor + found.shared_credits_minor
+            amounts[device.name] += found.shown_minor - found.debits_minor - found.credits_minor
     if names := [name for name, amount in amounts.most_common() if amount]:
         subject = names[0] if len(names) == 1 else f"{names[0]} and {len(names) - 1} more"
         text = (

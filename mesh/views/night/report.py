@@ -198,6 +198,10 @@ class EventTotals:
     """The sales in `MoneyPlaces` whose entries are not stored, so that its balances still include them."""
     bank_payouts_minor: int = 0
     donations_minor: int = 0
+    other_unposted_minor: int = 0
+    """What gaps add to guests' balances apart from the missing sales, such as top-ups less payouts."""
+    untrusted_top_ups_minor: int = 0
+    """The top-ups after revoked tills' cutoffs, which reduce `suspense_minor`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -357,7 +361,11 @@ class NightReport:
 
     @property
     def owed_to_guests_minor(self) -> int:
-        return max(0, self.money.on_wristbands_minor - self.totals.missing_sales_minor)
+        return max(0, self._balances_minor)
+
+    @property
+    def _balances_minor(self) -> int:
+        return self.money.on_wristbands_minor - self.totals.missing_sales_minor + self.totals.other_unposted_minor
 
     def sales_places(self) -> dict[str, int]:
         """Return the sales less refunds, by how far their entries have come."""
@@ -391,9 +399,11 @@ class NightReport:
         totals = self.totals
         return {
             "top-ups less payouts": self.money.top_ups_minor,
+            "top-ups after a revoked till's cutoff": -totals.untrusted_top_ups_minor,
             "top-ups credited by a manager": totals.credited_top_ups_minor,
             "cash, card and voucher sales": totals.other_sales_minor,
             "lost": totals.lost_minor,
-            "in suspense": totals.suspense_minor,
-            "entries not received": max(0, totals.missing_sales_minor - self.money.on_wristbands_minor),
+            "in suspense": totals.suspense_minor + totals.untrusted_top_ups_minor,
+            "other taps not posted": totals.other_unposted_minor,
+            "entries not received": max(0, -self._balances_minor),
         }

@@ -7,6 +7,7 @@ and the adjustments in effect.
 
 from collections import Counter, defaultdict
 from decimal import ROUND_HALF_UP, Decimal
+from hashlib import sha256
 
 import cbor2
 
@@ -14,6 +15,7 @@ from tests.support.settlement.auditor import AUDITOR
 
 CONTROL, MONEY = 0, 1
 TAP, SALE, NIGHT_MARK, TRADER, TRADER_PAYMENT = 16, 23, 42, 50, 51
+DEVICE, UNTRUSTED_TAP, CLOSED = 4, 1, 2
 GOODS, TIP = 0, 3
 WRISTBAND, CARD, CASH, VOUCHER = 0, 1, 2, 3
 WRISTBAND_ID = slice(1, 9)
@@ -21,7 +23,7 @@ BEGINNINGS, EVENT_ENDED, EVENT_RESUMED = {1, 2, 3}, 4, 5
 TAP_EFFECTS = {0: ("held", 1), 1: ("held", 1), 2: ("sales", 1), 3: ("sales", -1), 4: ("sales", -1), 5: ("held", -1)}
 
 
-def audit_traders(root_pem, entries, withheld=()):
+def audit_traders(root_pem, entries, withheld=(), rules=5):
     """Return by trader the event's `due`, `commission` with its VAT, and `paid`; and each night's `earned`."""
     root_key = AUDITOR.parse_root(root_pem)
     ledger = AUDITOR.audit(root_pem, entries, withheld=withheld)
@@ -38,9 +40,10 @@ def audit_traders(root_pem, entries, withheld=()):
     ends = [night for event, night in marks if marks[EVENT_ENDED, night] > marks[EVENT_RESUMED, night]]
     last_night = max(ends, default=1000)
     cut_off = {one.id for log in logs.values() if log.device.serial in revoked for one in log.entries} - trusted
-    takings = defaultdict(Counter)
+    takings, adjustments = defaultdict(Counter), [one for own in ledger.adjustments.values() for one in own]
+    accepted = {one.subject for one in adjustments if one.reason == UNTRUSTED_TAP and one.balance}
     parts, names = (
-        list(_read_money_logs(logs, ledger.posted_taps, cut_off)),
+        list(_read_money_logs(logs, ledger.posted_taps, cut_off, accepted)),
         {x[1].casefold(): x[1] for x in assignments},
     )
     every_mark = [
@@ -48,7 +51,11 @@ def audit_traders(root_pem, entries, withheld=()):
     ]
     begun = [last_night] if ends else [night for event, night in every_mark if event in BEGINNINGS]
     newest = min(max([1, *begun, *(night for _, night, sums in parts if sums)]), last_night + 1)
-    for one in (one for own in ledger.adjustments.values() for one in own):
+    for till, amount in ledger.credited_top_ups.items() if rules >= 5 else ():
+        nights = _open_nights(till, logs, trusted, root_key)
+        night, serial = max((min(night, newest, last_night), serial) for night, serial in nights)
+        parts.append((serial, night, {"held": amount}))
+    for one in adjustments:
         parts.append((one.serial, min(one.night, newest), {"sales": one.sales, "held": one.top_ups}))
         if one.due and one.trader.casefold() in names:
             takings[names[one.trader.casefold()], min(one.night, newest)]["corrections"] += one.due
@@ -74,7 +81,21 @@ def audit_traders(root_pem, entries, withheld=()):
     return dict(results)
 
 
-def _read_money_logs(logs, posted, cut_off):
+def _open_nights(till, logs, trusted, root_key):
+    """Yield (night, serial) for the nights in which a device with this key id may have been open."""
+    for entry, _ in AUDITOR.select_entries(logs, CONTROL, DEVICE):
+        if sha256((device := AUDITOR.parse_certificate(entry.body, root_key)).key).digest()[:4] == till:
+            yield 1, device.serial
+    for log in (log for log in logs.values() if sha256(log.device.key).digest()[:4] == till):
+        genesis, *entries = sorted(log.entries, key=lambda entry: entry.seq)
+        for entry in (entry for entry in entries if entry.id in trusted):
+            if log.lane == MONEY:
+                yield int.from_bytes(cbor2.loads(genesis.body)[1][6:8]), log.device.serial
+            elif entry.kind == NIGHT_MARK and (mark := cbor2.loads(entry.body))[0] <= CLOSED:
+                yield mark[1] + (mark[0] == CLOSED), log.device.serial
+
+
+def _read_money_logs(logs, posted, cut_off, accepted):
     """Yield each money log's serial, night and sums. `held` is the cash and card money that the bar has taken."""
     nonces = set()
     for log in AUDITOR.oldest_first(logs):
@@ -87,10 +108,11 @@ def _read_money_logs(logs, posted, cut_off):
                 tap_id, operation, amount, _, written, *_ = cbor2.loads(entry.body)
                 key, sign = TAP_EFFECTS.get(operation, ("held", 0))
                 if entry.id in cut_off:
-                    if key == "held" or since_cutoff[written[WRISTBAND_ID]] + sign * amount < 0:
+                    if key == "sales" and since_cutoff[written[WRISTBAND_ID]] + sign * amount >= 0:
+                        since_cutoff[written[WRISTBAND_ID]] += sign * amount
+                    elif sha256(written[:42]).digest()[:16] not in accepted:
                         ignored_taps.add(tap_id)
                         continue
-                    since_cutoff[written[WRISTBAND_ID]] += sign * amount
                 sums[key] += sign * amount
             elif entry.kind == SALE and (log.device.serial, (sale := cbor2.loads(entry.body))[2]) not in nonces:
                 nonces.add((log.device.serial, sale[2]))

@@ -10,6 +10,8 @@ import pytest
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.night_mark import NightEvent
+from mesh.entries.top_up_credit import TopUpCredit
+from mesh.entries.wristband_record import key_id
 from mesh.office.traders.evidence import EVIDENCE
 from mesh.office.traders.figures import compute_figures
 from mesh.office.traders.spreadsheet import render_csv
@@ -96,6 +98,7 @@ def test_dead_bars_taps_are_paid_once_even_if_it_returns(event):
 
 def test_earlier_rules_have_no_remedy_to_wait_for(tmp_path):
     event = event_with_dead_bar(tmp_path, rules=4)
+    credit_top_up(event, event.dead, 200)
     fill_gaps(event)
     issued = event.issue()["Anna"]
     assert (issued["provisional"], issued["due_minor"]) == (False, 0)
@@ -176,15 +179,17 @@ def test_adjustment_goes_to_the_trader_of_its_night_even_if_the_archive_omits_th
 
 def test_verification_compares_adjustments_with_their_entries(event, tmp_path):
     fill_gaps(event)
+    credit_top_up(event, event.dead, 900)
     with ZipFile(event.issue()["Anna"]["evidence"]) as archive:
         members = {name: archive.read(name) for name in archive.namelist()}
     statement, signer = decode_statement(members["statement.json"]), event.office.device
     (bar,) = statement.contents.bars
-    sale, top_up = bar.adjustments
+    sale, top_up, credit = bar.adjustments
     for error, adjustments, serial in (
-        ("differs from its entry", (replace(sale, sales_minor=1), top_up), bar.serial),
-        ("an adjustment twice", (sale, top_up, top_up), bar.serial),
-        ("of another bar", (sale, top_up), "1"),
+        ("differs from its entry", (replace(sale, sales_minor=1), top_up, credit), bar.serial),
+        ("1 differs from its entry", (sale, top_up, replace(credit, top_ups_minor=901)), bar.serial),
+        ("an adjustment twice", (sale, top_up, top_up, credit), bar.serial),
+        ("of another bar", (sale, top_up, credit), "1"),
     ):
         bars = (replace(bar, adjustments=adjustments, figures=compute_figures((), adjustments), serial=serial),)
         changed = replace(statement, contents=replace(statement.contents, bars=bars))
@@ -196,3 +201,43 @@ def test_verification_compares_adjustments_with_their_entries(event, tmp_path):
             for name, data in members.items():
                 archive.writestr(name, data)
         assert error in event.verify(path, code=3)
+
+
+def credit_top_up(event, till, amount_minor, count=1, number=1):
+    credit = TopUpCredit(event.guest.card, key_id(till.device.certificate.log_key), amount_minor, count, number)
+    event.office.append(Kind.TOP_UP_CREDIT, credit.encode())
+
+
+def test_taps_after_a_cutoff_count_once_a_manager_accepts_them(tmp_path):
+    event = TraderEvent(tmp_path, "A")
+    (bar,), guest = event.bars, event.guest
+    event.run("assign", "Anna", "Bar A")
+    guest.top_up(bar.log, 2000)
+    guest.sell(bar.log, 500)
+    guest.tap(bar.log, Operation.REFUND, 700)
+    guest.top_up(bar.log, invented := 9000)
+    guest.tap(bar.log, Operation.PAYOUT, paid_out := guest.balance)
+    event.office.append(Kind.REVOCATION, event.venue.revocation(bar.device))
+    credit_top_up(event, bar, 2000)
+    assert event.due() == {"Anna": 500 - 2000}
+    with open_holdings(event.ledger) as holdings:
+        for tap in holdings.views.cards.account(guest.card).uncounted:
+            change_minor = 0 if tap.amount_minor == invented else tap.delta_minor
+            adjust(event, Reason.UNTRUSTED_TAP, tap.written, card=guest.card, wristband_minor=change_minor)
+    assert event.due() == {"Anna": 500 - 2000 - 700 + paid_out}
+    event.verify(event.issue()["Anna"]["evidence"])
+
+
+def test_credited_top_up_is_deducted_once_from_the_trader_who_has_the_cash(tmp_path):
+    event = TraderEvent(tmp_path, "A")
+    (bar,) = event.bars
+    event.run("assign", "Anna", "Bar A", "--night", "1")
+    event.run("assign", "Ben", "Bar A", "--from-night", "2")
+    bar.next_night()
+    credit_top_up(event, bar, 2500, count=2)
+    assert event.due() == {"Anna": 0, "Ben": -5000}
+    event.guest.top_up(bar.log, 2500)
+    assert event.due() == {"Anna": 0, "Ben": -5000}
+    assert "A manager signed 1 adjustment" in event.verify(event.issue()["Ben"]["evidence"])
+    credit_top_up(event, bar, 2500, count=0, number=2)
+    assert event.due() == {"Anna": 0, "Ben": -2500}

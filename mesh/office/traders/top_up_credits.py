@@ -1,0 +1,40 @@
+"""Deduct managers' top-up credits from the tills that took the money (docs/spec/statement.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.entries.rules import RULES_ADJUSTMENTS
+from mesh.entries.top_up_credit import TopUpCredit
+from mesh.views.device_views import DeviceViews
+from mesh.views.night.adjustments import NightAdjustment
+from mesh.views.night.record import DeviceRecord
+
+
+def credit_adjustments(views: DeviceViews, last_night: int) -> Iterator[NightAdjustment]:
+    """Yield the part of each credit that is in effect, in the last night in which its till may have been open."""
+    if views.money_rules() < RULES_ADJUSTMENTS:
+        return
+    log_ids = views.cards.log_ids()
+    for (credit, entry_id, log, seq), amount_minor in views.cards.top_up_credits():
+        if amount_minor and (tills := views.devices.sealing(credit.till)):
+            night, serial = max((min(_open_night(views, till), last_night), till.serial) for till in tills)
+            yield NightAdjustment(night, log_ids[log], seq, entry_id, as_adjustment(credit, serial, amount_minor))
+
+
+def as_adjustment(credit: TopUpCredit, serial: int, amount_minor: int) -> ManagerAdjustment:
+    """Return the equivalent of so much of a credit. Credits that supersede each other get the same subject."""
+    return ManagerAdjustment(
+        reason=Reason.CORRECTION,
+        subject=credit.till + credit.amount_minor.to_bytes(4),
+        card=credit.card,
+        serial=serial,
+        top_ups_minor=max(0, min(amount_minor, credit.count * credit.amount_minor)),
+    )
+
+
+def _open_night(views: DeviceViews, till: DeviceCertificate) -> int:
+    record = DeviceRecord(views, till, ())
+    return max(1, record.stated_night, *(close.night + 1 for close in record.closes))
