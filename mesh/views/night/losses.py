@@ -32,7 +32,8 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.PAID_OUT_TWICE: "Cancel one of the payouts at the office, unless the bank has made both.",
     LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups in the settlement report.",
     LossReason.ADJUSTED: advise(
-        "Cancel the adjustment if it was too large, or repeats a bank payout. To find it, ",
+        "If the balance has expired, repeat the expiry. Otherwise cancel the adjustment if it was too large, or "
+        "repeats a bank payout. To find it, ",
         at_office(ListAdjustments()),
     ),
     LossReason.UNEXPLAINED: "Look for an interrupted top-up of that wristband, and check that till's drawer.",
