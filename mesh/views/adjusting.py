@@ -182,13 +182,12 @@ class TapSearch:
         return replace(draft, subject=_second_subject(gap))
 
     def _other_roles(self, gap: HistoryGap) -> set[Role]:
-        """Return the roles of the devices that may have made a gap's earlier writes."""
-        if gap.writes == 1:
+        """Return the roles that a gap's earlier writes need. Credits within its spending may be a reader's voids."""
+        if gap.writes == 1 or self._bar is not None:
             return set()
-        roles = {role for device in self._lost_devices() for role in device.roles}
-        if gap.change_minor > 0:
-            return roles | {Role.TILL}
-        return roles if gap.record.balance else set()
+        has_lost_reader = any(Role.READER in device.roles for device in self._lost_devices())
+        applies = {Role.TILL: gap.change_minor > 0, Role.READER: has_lost_reader and gap.record.balance > 0}
+        return {role for role, is_true in applies.items() if is_true}
 
     def _is_all_cancelled(self, gap: HistoryGap) -> bool:
         """Return True if the gap is a run of aborted writes. Its record identifies only the last two of them."""

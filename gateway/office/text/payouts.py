@@ -45,7 +45,9 @@ _REMEDIES: Final[dict[Reason, str]] = {
     Hold.BLOCKED: _CASES,
     Hold.DOUBLE_REISSUE: _CASES,
     Hold.MISSING_TAPS: advise(
-        "Sync the missing reader. If it is lost for good, ",
+        "Sync the missing reader. If it is lost for good, write it off and ",
+        SettleMissingTaps(),
+        ". To pay what is certain first, ",
         option("add --allow-missing-taps.", "tick 'Also pay wristbands whose taps have not all synced'."),
     ),
     Hold.RIVAL_PAYOUT: advise(

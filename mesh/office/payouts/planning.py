@@ -21,7 +21,7 @@ from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.office.payouts.sepa_text import has_sepa_spelling
 from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
-from mesh.views.adjusting import TapSearch
+from mesh.views.adjusting import Doubt, TapSearch
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.missing_taps import ReadEntry
@@ -93,7 +93,9 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     unfinished = Counter[bytes]()
     for top_up in unfinished_top_ups(views):
         unfinished[top_up.tap.card] += top_up.tap.amount_minor
-    for wristband, group in by_wristband(claims).items():
+    groups = by_wristband(claims)
+    allowed = groups.keys() - _estimated(holdings, groups) if allow_missing_taps else set()
+    for wristband, group in groups.items():
         payable = assess_payable(views, wristband, read_entry)
         statuses = classify_claims(group, payable.payouts)
         live = [one.claim for one in group if statuses[one.claim.id] in {ClaimStatus.ACTIVE, ClaimStatus.COMPETING}]
@@ -104,7 +106,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
         # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
         is_vouched_for = any(one.decision is Decision.CHOSEN for one in group if one.claim is claim)
         applies: dict[Reason, bool] = {
-            **{hold: not (allow_missing_taps and hold is Hold.MISSING_TAPS) for hold in payable.holds},
+            **{hold: not (wristband in allowed and hold is Hold.MISSING_TAPS) for hold in payable.holds},
             ClaimHold.COMPETING: statuses[claim.id] is ClaimStatus.COMPETING,
             ClaimHold.UNKNOWN_WRISTBAND: wristband not in known,
             ClaimHold.REPLACED_WRISTBAND: payable.is_replaced and not (payable.amount_minor and is_vouched_for),
@@ -122,6 +124,14 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
         if unfinished[wristband]:
             held.append(HeldBack(wristband, unfinished[wristband], (ClaimHold.UNFINISHED_TOP_UP,)))
     return Plan(currency, payments, held, nothing_due, list(_find_obstacles(holdings)))
+
+
+def _estimated(holdings: Holdings, cards: Iterable[bytes]) -> set[bytes]:
+    """Return the wristbands with a gap whose amount a manager must confirm before anything is paid."""
+    if holdings.views.money_rules() < RULES_ADJUSTMENTS:
+        return set()
+    found = TapSearch(holdings.views, entry_reader(holdings)).find(cards)
+    return {one.draft.card for one in found if one.doubt is Doubt.UNKNOWN_AMOUNT}
 
 
 def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind, bytes]]:

@@ -199,7 +199,10 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
         return LossReason.REPLACED_WRISTBAND, competing
     if excluded := [txn for txn in account.uncounted if txn.delta_minor > 0]:
         return LossReason.INVALID_CREDIT, excluded
-    if reissues:
+    is_corrected = any(
+        one.body.reason is Reason.CORRECTION and one.body.wristband_minor < 0 for one in account.adjustments
+    )
+    if reissues and not is_corrected:
         return LossReason.REISSUED_TWICE if len(reissues) > 1 else LossReason.REPLACED_WRISTBAND, reissues
     is_debited = any(signed.body.wristband_minor < 0 for signed in account.adjustments)
     has_aborted_write = account.rules >= RULES_ADJUSTMENTS and any(link.is_stand_in for link in account.links)

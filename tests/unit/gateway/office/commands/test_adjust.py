@@ -59,6 +59,10 @@ class Mishap(TraderEvent):
         with open_holdings(self.home / "manager") as holdings:
             return holdings.views.cards.account(self.guest.card).balance_minor
 
+    def claim(self):
+        (self.directory / "claims.csv").write_text(f"wristband,name,iban\n{self.number},Ann,{IBAN}", "utf-8")
+        tapmesh("payouts", "import", self.directory / "claims.csv", "--venue", self.home)
+
     def revoke_bar_a(self):
         self.office.append(Kind.REVOCATION, self.venue.revocation(self.dead.device))
 
@@ -135,11 +139,24 @@ def test_dead_tills_top_up_is_not_charged_to_a_dead_reader(event, found):
         event.late.discard(reader if found == "reader" else event.dead)
 
 
+def test_dead_readers_void_is_no_top_up_at_a_dead_till(event):
+    reader = Stall(event, "Cart", event.venue.device("Cart", Role.READER))
+    event.late.add(reader)
+    event.guest.void(reader.log, event.guest.sell(reader.log, 9_00), 5_00)
+    event.guest.sell(event.till.log, 100)
+    event.command("adjust", "missing-taps", "Bar A", "Cart", "--decide=accept")
+    assert event.books() == (195_00, 0, 0)
+
+
 def test_dead_tills_correction_of_the_chip_is_no_top_up(event):
     event.command("adjust", "correct", "10", f"--to=wristband:{event.number}", "--note=goodwill")
     event.guest.reissue(event.dead.log, event.guest, 10_00)
     event.sell_unseen(30_00)
-    event.command("adjust", "missing-taps", "Bar A", "--decide=accept")
+    event.command("night", "write-off", "Bar A")
+    event.claim()
+    assert "SEPA transfers" not in event.command("payouts", "run", "--allow-missing-taps")
+    event.command("adjust", "missing-taps", "--decide=accept")
+    assert "SEPA transfers 1 EUR 179.00" in event.command("payouts", "run")
     assert event.books() == (179_00, 0, 30_00)
 
 
@@ -249,14 +266,13 @@ def test_bad_requests_sign_nothing(event):
     assert event.listed() == []
 
 
-def test_only_unclaimed_balances_expire(event, tmp_path):
+def test_only_unclaimed_balances_expire(event):
     band = Wristband(event.venue, 2)
     band.issue(event.till.log, 11_00)
     event.logs.append(settled := acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0)))
     event.command("night", "write-off", "Till", "Bar A", "Bar B")
     event.command("night", "end-event")
-    (tmp_path / "claims.csv").write_text(f"wristband,name,iban\n{event.number},Ann,{IBAN}", "utf-8")
-    tapmesh("payouts", "import", tmp_path / "claims.csv", "--venue", event.home)
+    event.claim()
     assert "EUR 200.00 stays owed" in event.command("adjust", "expire")
     assert event.books() == (200_00, 0, 0)
     band.sell(event.other.log, 3_00)
