@@ -118,7 +118,7 @@ def test_second_night_continues(event):
     bar, till = Reader(event.directory / "bar-a", event), Reader(event.directory / "till", event)
     for reader in (bar, till):
         reader.start(peer_option(gateway))
-        reader.request("open", "opened")
+        reader.request("open", "opened", "refused")  # The till may already have followed the bar.
 
     wristbands = ("lost-replacement", "reimbursed-replacement", "unblocked", "torn")
     assert [bar.tap("sale 1", one)["balance_minor"] for one in wristbands] == [9900, 4700, 3250, 1600]

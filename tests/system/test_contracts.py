@@ -19,9 +19,12 @@ from openapi_spec_validator import OpenAPIV31SpecValidator
 from standardwebhooks import Webhook, WebhookVerificationError
 
 from gateway.backends.secret import SECRET_FILE, format_secret
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.bank_payout import BankPayout, PayoutMethod
+from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reimbursement import ReimbursementBody
+from mesh.entries.rules import RULES_LATEST
 from mesh.entries.sale import DiscountReason, LineKind, OrderLine, Tender
 from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.limits import SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
@@ -29,15 +32,17 @@ from mesh.web.connection_limit import ConnectionLimit
 from tests.support.backends.example_receiver import shop
 from tests.support.backends.gateway import gateway, secret_of
 from tests.support.backends.sale_events import BEER, sale_body
-from tests.support.backends.sales import register, until_delivered
+from tests.support.backends.sales import Register, until_delivered
 from tests.support.deadline import DEADLINE_S
-from tests.support.factory import Wristband
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter, Wristband
 from tests.support.network.openapi import check_shop, check_webhook, description
+from tests.support.processes.nodes import own_venue
 from tests.support.processes.programs import eventually
 from tests.support.settlement.online_shop import Event, Shop
 from tests.support.settlement.shop_api import shop as shop_api
 
-__all__ = ["register", "shop_api"]
+__all__ = ["shop_api"]
 pytestmark = pytest.mark.full
 
 
@@ -77,14 +82,35 @@ def trade_in_every_way(register):
     register.sell_beers(1)
 
 
+def manage_in_every_way(register):
+    """Record payouts and adjustments for every account that only managers post to."""
+    band, stolen = Wristband(register.venue, 104), LogWriter(register.venue.device("Stolen", Role.READER))
+    register.append((Kind.TAP, register._tap(band, Operation.ISSUE, 500).encode()))
+    untrusted = record_hash(band.sell(stolen, 100).written)[:16]
+    store_logs(register.directory, stolen)
+    debit = partial(ManagerAdjustment, subject=untrusted, card=band.card, wristband_minor=-100)
+    adjustments = [debit(reason=reason) for reason in (Reason.UNTRUSTED_TAP, Reason.PAID_BY_HAND, Reason.EXPIRY)]
+    adjustments.append(ManagerAdjustment(reason=Reason.CORRECTION, subject=bytes(16), trader="Tacos", trader_minor=5))
+    payouts = (BankPayout(bytes([one] * 16), bytes(16), band.card, 50, one, bytes(32)) for one in PayoutMethod)
+    register.append(
+        (Kind.REVOCATION, register.venue.revoke(stolen.device, {})),
+        *((Kind.MANAGER_ADJUSTMENT, one.encode()) for one in adjustments),
+        *((Kind.BANK_PAYOUT, one.encode()) for one in payouts),
+        lane=Lane.CONTROL,
+    )
+
+
 @pytest.mark.proves("C7")
-def test_every_event_type_is_described_and_either_secret_verifies_it(register, tmp_path):
+def test_every_event_type_is_described_and_either_secret_verifies_it(tmp_path):
+    register = Register(own_venue(), tmp_path)
+    register.open_event(rules=RULES_LATEST)
     trade_in_every_way(register)
+    manage_in_every_way(register)
     keys = [secret_of(register.directory), format_secret(secrets.token_bytes(32))]
     (register.directory / SECRET_FILE).write_text("\n".join(keys), encoding="utf-8")
     with shop(tmp_path, keys[1]) as backend:
         backend.open()
-        with gateway(register, f"sales+{backend.address}") as program:
+        with gateway(register, f"accounts+sales+{backend.address}") as program:
             until_delivered(program)
     batches = []
     for headers, body in backend.requests():

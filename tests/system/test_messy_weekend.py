@@ -235,6 +235,14 @@ def check_figures(event, balances):
             )
 
 
+def is_settled_anew(event):
+    """A restored ledger ends its old epoch, and the nights are incomplete until it has acknowledged them again."""
+    with open_holdings(event.gate) as holdings:
+        receipts = holdings.views.receipts
+        has_ended_epoch = bool(receipts.known_epochs() - receipts.live_epochs(holdings.certificate))
+    return has_ended_epoch and all(night(event.gate, "--night", number)["is_complete"] for number in "12")
+
+
 def replace_laptop(event, backup):
     event.laptop.kill()
     home = event.directory / "new laptop"
@@ -242,6 +250,7 @@ def replace_laptop(event, backup):
     subprocess.run(["tar", "-xzf", backup], cwd=home, check=True)
     event.office, event.gate, event.ledger = home / "event", home / "ledger", home / "ledger"
     event.start_laptop()
+    eventually(lambda: is_settled_anew(event))
     event.at_office("venue", "publish")
 
 
