@@ -53,7 +53,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
         earlier_minor = sum(one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.EXPIRY)
         if earlier_minor and account.balance_minor < 0:  # A late entry has spent part of it.
             drafts.append(expiry(card=card, wristband_minor=min(0, earlier_minor - account.balance_minor)))
-        elif card in claimed or payable.holds:
+        elif card in claimed or card in unfinished or payable.holds:
             kept_minor += payable.amount_minor
         elif payable.amount_minor:
             drafts.append(expiry(card=card, wristband_minor=earlier_minor - payable.amount_minor))
