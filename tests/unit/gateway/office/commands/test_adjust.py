@@ -302,7 +302,7 @@ def test_unfinished_top_up_is_reported_until_it_is_decided(event, tmp_path):
     tapmesh("payouts", "import", tmp_path / "claims.csv", "--venue", event.home)
     assert "top-up was interrupted" in event.command("payouts", "run")
     with running_office(event.home) as browser:
-        page = browser.wait_for("/adjustments", f"{event.number} Till EUR 50.00")
+        page = browser.wait_for("/adjustments", f"{event.number} Till 1 EUR 50.00")
         browser.confirm(browser.submit(page, "/adjustments/missing-taps", decide="accept"))
     assert event.books() == (250_00, 0, 0)
     assert "interrupted" not in night_report(event) + event.command("payouts", "run")
