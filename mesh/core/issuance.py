@@ -66,6 +66,10 @@ def issue_device(
     builder = builder.add_extension(both_ends, critical=False)
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
     builder = builder.add_extension(authority, critical=False)
+    if _folded(name) == _folded(str(issuer.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value)):
+        # OpenSSL would take this certificate for self-signed. Others stay short, because each log repeats them.
+        identifier = x509.SubjectKeyIdentifier.from_public_key(Ed25519PublicKey.from_public_bytes(link_key))
+        builder = builder.add_extension(identifier, critical=False)
     if receipt_series > 1:
         series = x509.UnrecognizedExtension(RECEIPT_SERIES_OID, receipt_series.to_bytes(RECEIPT_SERIES_BYTES, "big"))
         builder = builder.add_extension(series, critical=False)
@@ -84,6 +88,11 @@ def _builder(subject: x509.Name, issuer: x509.Name, key: Ed25519PublicKey, seria
         .not_valid_before(NOT_BEFORE)
         .not_valid_after(NOT_AFTER)
     )
+
+
+def _folded(name: str) -> str:
+    """Remove what TLS libraries ignore when they compare names."""
+    return "".join(name.casefold().split())
 
 
 def _common_name(text: str) -> x509.Name:
