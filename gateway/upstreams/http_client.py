@@ -27,11 +27,11 @@ from gateway.upstreams.http_errors import (
     RequestFailed,
     as_tls_error,
     describe_cause,
-    root_cause,
 )
 from gateway.upstreams.proxy import BadProxy, Proxy, is_local, select_proxy
 from gateway.upstreams.watchdog import POLL_S, Watchdog, measure_progress, tcp_keepalive_options
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
+from mesh.shell.net.causes import root_cause
 from mesh.shell.net.network import Endpoint
 from mesh.web.http import SEND_BYTES, Request, Response, extend_deadline
 from mesh.web.keepalive import KEEPALIVE_PREFERENCE, run_with_background

@@ -43,17 +43,6 @@ class RequestFailed(PeerError):
         return f"{server} cannot be reached: {self.reason}"
 
 
-def root_cause(error: BaseException) -> BaseException:
-    """Return the error beneath the wrappers of httpx2 and trio."""
-    match error:
-        case BaseExceptionGroup(exceptions=[first, *_]):  # The group has one error per IP address of the host.
-            return root_cause(first)
-        case BaseException(__cause__=BaseException() as cause) | BaseException(args=[BaseException() as cause]):
-            return root_cause(cause)
-        case _:
-            return error
-
-
 def as_tls_error(cause: BaseException) -> ssl.SSLError | None:
     """Return `cause` if TLS itself failed, as opposed to the connection beneath it."""
     is_disconnect = is_unexpected_eof(cause) or isinstance(cause, ssl.SSLZeroReturnError | ssl.SSLSyscallError)
@@ -61,7 +50,7 @@ def as_tls_error(cause: BaseException) -> ssl.SSLError | None:
 
 
 def describe_cause(cause: BaseException) -> str:
-    """Describe the result of :func:`root_cause` to an operator."""
+    """Describe the result of `mesh.shell.net.causes.root_cause` to an operator."""
     match cause:
         case ssl.SSLCertVerificationError():
             return _describe_certificate_error(cause)

@@ -28,6 +28,7 @@ from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
 from mesh.shell.net import discovery
+from mesh.shell.net.causes import describe_dial_error
 from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.net.duplicate_identity import DuplicateDetector
 from mesh.shell.net.inbound import (
@@ -108,6 +109,9 @@ class Network:
     port: int = 0
     on_found: Callable[[discovery.PeerFound], None] = field(default=lambda peer: None)
     """Called for every device that discovery reports, in any zone."""
+    on_unreachable: Callable[[Endpoint, str], None] = field(default=lambda peer, reason: None)
+    """Called when a configured peer cannot be reached, once per outage."""
+    _unreachable: set[Endpoint] = field(default_factory=set)
     _last_link_number: int = 0
     _zone_scope: trio.CancelScope | None = None
     """The scope of all tasks for the current zone, cancelled by :meth:`move`."""
@@ -385,7 +389,7 @@ class Network:
         )
 
         async def dial(candidate: str, address: Address) -> DialResult:
-            if (stream := await _connect(transport, address)) is None:
+            if (stream := await self._connect(transport, address)) is None:
                 return DialResult(linked=False)
             return await self._run_link(transport, stream, candidate, None if candidate in addresses else candidate)
 
@@ -441,7 +445,7 @@ class Network:
         """Connect to whatever announces this device's name: only a handshake proves that it has the same key."""
         async for suspect in suspects:
             for host in suspect.addresses:
-                if (stream := await _connect(transport, (host, suspect.port))) is None:
+                if (stream := await self._connect(transport, (host, suspect.port))) is None:
                     continue
                 try:
                     with suppress(PeerError, trio.TooSlowError):
@@ -450,11 +454,18 @@ class Network:
                     await trio.aclose_forcefully(stream)
             await trio.sleep(OWN_NAME_PAUSE_S)
 
-
-async def _connect(transport: LinkTransport, address: Address) -> trio.abc.Stream | None:
-    with trio.move_on_after(DIAL_S_MAX), suppress(OSError, UnicodeError):  # UnicodeError: an invalid host name.
-        return await transport.dial(*address)
-    return None
+    async def _connect(self, transport: LinkTransport, address: Address) -> trio.abc.Stream | None:
+        peer = Endpoint(*address)
+        try:
+            with trio.fail_after(DIAL_S_MAX):
+                stream = await transport.dial(*address)
+        except (OSError, UnicodeError, trio.TooSlowError) as error:
+            if peer in self.settings.peers and peer not in self._unreachable:
+                self._unreachable.add(peer)
+                self.on_unreachable(peer, describe_dial_error(error))
+            return None
+        self._unreachable.discard(peer)
+        return stream
 
 
 async def _reject(stream: trio.abc.Stream, reason: str) -> None:
