@@ -7,10 +7,10 @@ where signatures may be bad. If a chunk ended on one of those, the receiver woul
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
-from mesh.core.chain import encode_batch, split_batch
+from mesh.core.chain import EntryBatch, encode_batch, split_batch
 from mesh.core.entry import verify_signature
 from mesh.errors import PeerError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
@@ -41,6 +41,15 @@ def split_chunk(chunk: Chunk, bytes_max: int, log_key: bytes) -> list[Chunk]:
         Chunk(count, encode_batch(entries[:count]), chunk.next_seq - remaining, cut=False),
         Chunk(remaining, encode_batch(entries[count:]), chunk.next_seq, cut=False),
     ]
+
+
+def split_to_limits(batch: EntryBatch) -> Iterator[EntryBatch]:
+    """Split entries whose signatures are all valid into batches that peers accept."""
+    while batch.entries:
+        sizes = accumulate(len(entry) + _ENTRY_HEAD_BYTES for entry in batch.entries[:BATCH_ENTRIES_MAX])
+        count = bisect_right(list(sizes), BATCH_BYTES_MAX)
+        yield batch.front(count)
+        batch = batch.tail(count)
 
 
 def signed_prefix(entries: list[bytes], bytes_max: int, log_key: bytes) -> list[bytes]:

@@ -95,8 +95,8 @@ class Authority:
     async def revoke(self, name: str, node: Node, *, keep: Iterable[Entry] | None = None) -> None:
         """Revoke a member for good. Each node that learns of it disconnects the member, and reports a `Revocation`.
 
-        The member itself is not told: it only logs that its peers refuse it. Revoking it again replaces the
-        entries that are kept.
+        The member learns of it from the first peer that refuses it. Revoking it again replaces the entries that are
+        kept.
 
         Args:
             name: The member to revoke.
@@ -122,7 +122,8 @@ class Authority:
         if keep is None:
             logs = map(host.node.frontier.logs.__getitem__, host.index.trust.logs_of(member.serial))
             log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]
-            cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}
+            with host.calls.track():
+                cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}
         else:
             cutoff = _last_positions(keep, member.name)
         numbers = [statement.number for statement in registry.revocations() if statement.serial == member.serial]
@@ -130,8 +131,9 @@ class Authority:
         now_s = host.surroundings.unix_ms() // 1000
         number = max([host.node.revocations.number(member.serial), now_s, *numbers]) + 1
         body = sign_revocation(registry.key.sign, serial=member.serial, number=number, cut=cutoff)
-        registry.store_revocation(parse_revocation(body, registry.root))
-        await host.append(Lane.CONTROL, Kind.REVOCATION, body)
+        with host.calls.track():
+            registry.store_revocation(parse_revocation(body, registry.root))
+            await host.append(Lane.CONTROL, Kind.REVOCATION, body)
 
     def _find(self, name: str) -> DeviceCertificate | None:
         return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)

@@ -23,7 +23,7 @@ _READ_ENTRIES: Final = 256
 _START: Final = Position(-1, NO_PREV)
 
 
-def public_entry(author: str, entry: signed.Entry) -> Entry:
+def _public_entry(author: str, entry: signed.Entry) -> Entry:
     return Entry(author, entry.log_id, entry.seq, entry.id, entry.time_ms, entry.kind, entry.body)
 
 
@@ -52,10 +52,15 @@ class Feed:
                 if event := await self._next_trust_event():
                     return event
             elif self._buffer:
-                if event := self._advance(self._buffer.pop()):
+                if event := self.next_buffered():
                     return event
             elif not await self._refill():
                 return None
+
+    def next_buffered(self) -> Event | None:
+        """Return the next event if it is already in memory."""
+        is_current = self._trust_version == self._trust.version
+        return self._advance(self._buffer.pop()) if self._buffer and is_current else None
 
     def _advance(self, entry: signed.Entry) -> Entry | Retraction | None:
         position = self._position(entry.log_id)
@@ -67,7 +72,7 @@ class Feed:
             return self._rewind(entry.log_id, _START)
         author = self._logs[entry.log_id].genesis.certificate
         self._cursor.bookmarks[entry.log_id] = Bookmark(entry.seq, entry.id, author.serial, author.name)
-        return public_entry(author.name, entry) if entry.kind in APPLICATION_KINDS else None
+        return _public_entry(author.name, entry) if entry.kind in APPLICATION_KINDS else None
 
     def _position(self, log_id: bytes) -> Position:
         bookmark = self._cursor.bookmarks.get(log_id)
@@ -87,7 +92,7 @@ class Feed:
         """Read on in one log. Return False if no log is left to read."""
         # A member's older logs come first. A log that has changed again waits for the others.
         changed = self._index.changed_since(self._index_version)
-        for log_id in sorted(changed, key=lambda log_id: len(self._logs[log_id].genesis.known_heads)):
+        for log_id in sorted(changed, key=self._age_order):
             if self._logs[log_id].genesis.lane is APPLICATION_LANE:
                 self._unread_logs.pop(log_id, None)
                 self._unread_logs[log_id] = None
@@ -99,6 +104,11 @@ class Feed:
         if not self._buffer:
             self._unread_logs.pop(log_id, None)
         return True
+
+    def _age_order(self, log_id: bytes) -> tuple[int, int]:
+        """The time breaks ties, which arise when a member is restored from a backup."""
+        genesis = self._logs[log_id].genesis
+        return len(genesis.known_heads), genesis.time_ms
 
     async def _read_trusted(self, log_id: bytes, first_seq: int) -> list[signed.Entry]:
         """Return a chain of trusted entries that starts at `first_seq`."""

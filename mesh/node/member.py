@@ -11,16 +11,16 @@ from typing import Final
 
 import trio
 
-from mesh.core.entry import decode_entry
 from mesh.core.kinds import APPLICATION_KINDS
 from mesh.core.tables import Tables
-from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.node.appender import Appender
+from mesh.node.calls import Calls
 from mesh.node.cursor import Cursor
 from mesh.node.directories import require_directory
 from mesh.node.events import Entry, Event
-from mesh.node.feed import Feed, public_entry
-from mesh.node.index import APPLICATION_LANE, CHECKPOINT_FORMAT, LogIndex
+from mesh.node.feed import Feed
+from mesh.node.index import CHECKPOINT_FORMAT, LogIndex
 from mesh.replication import events
 from mesh.shell.devices import host_notices
 from mesh.shell.devices.host import Host, open_host
@@ -28,7 +28,6 @@ from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.storage.device_files import DeviceFiles
-from mesh.shell.storage.own_logs import AppendResult, LogWriter
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -36,8 +35,6 @@ _LOGGER: Final = logging.getLogger("mesh.node")
 _ZONE: Final = "mesh"
 _ALL_INTERFACES: Final = "0.0.0.0"
 _PORT_MAX: Final = 65_535
-_QUOTA_SHARE_MAX: Final = 0.99
-"""Appending stops here, before peers would refuse the entries."""
 _POLL_S: Final = 0.1
 
 
@@ -57,6 +54,7 @@ class IndexHost(Host):
             runtime=SYSTEM_RUNTIME,
         )
         self.on_notice = _log_notice
+        self.calls = Calls(identity.certificate.name)
         self._synced_links: set[int] = set()
 
     @property
@@ -94,16 +92,18 @@ def _log_notice(notice: host_notices.HostNotice) -> None:
             pass
 
 
+def _log_unreachable(peer: Endpoint, reason: str) -> None:
+    _LOGGER.warning("cannot reach %s: %s; still trying", peer, reason)
+
+
 class Node:
     """A member's running node; create it with :func:`open_node`.
 
     Use it from the trio thread. Once its block has ended, its methods raise `trio.ClosedResourceError`.
     """
 
-    def __init__(self, host: IndexHost, port: int) -> None:
-        self._host, self._port = host, port
-        self._is_closed = False
-        self._appending = trio.Lock()
+    def __init__(self, host: IndexHost, appender: Appender, port: int) -> None:
+        self._host, self._appender, self._port = host, appender, port
         self._waiting = trio.lowlevel.ParkingLot()
         host.index.on_change = self._wake_followers
 
@@ -125,7 +125,7 @@ class Node:
     async def append(self, kind: int, body: bytes) -> Entry:
         """Sign an entry, and store it so that it survives a power cut. Peers receive it only after that.
 
-        This never waits for the network. If it is cancelled, the entry was either not signed or is stored.
+        This never waits for the network, and concurrent calls share a commit. A cancelled call has stored nothing.
 
         Args:
             kind: A number in `APPLICATION_KINDS`, whose meaning the application defines.
@@ -140,27 +140,19 @@ class Node:
             LocalError: The member has used up its quota, or has stored its own revocation. Nothing was written.
             StorageError: The disk failed. Close the node; reading after a restart shows whether the entry was stored.
         """
-        _check_entry(kind, body)
+        (entry,) = await self.append_many(kind, [body])
+        return entry
 
-        def write(writer: LogWriter) -> AppendResult:
-            if (head := writer.head(APPLICATION_LANE)) is not None and head.log_id in self._host.node.untrusted_from:
-                writer.finish(APPLICATION_LANE)
-            return writer.append(APPLICATION_LANE, int(kind), body)
+    async def append_many(self, kind: int, bodies: Iterable[bytes]) -> list[Entry]:
+        """Like :meth:`append`, for consecutive entries in one commit.
 
-        async with self._appending:  # The quota check must see every earlier append.
-            self._require_permission()
-            appended = await self._host.with_pen(write)
-        return public_entry(self.name, decode_entry(appended.run.entries[-1]))
-
-    def _require_permission(self) -> None:
-        host = self._open_host()
-        if host.certificate.serial in host.node.revocations:
-            raise LocalError(f"{self.name} was revoked, so no peer would trust the entry; enrol a new member")
-        if (usage := host.usage(APPLICATION_LANE)).share >= _QUOTA_SHARE_MAX:
-            raise LocalError(
-                f"{self.name} has used up its quota, with {usage.size_bytes:,} bytes in {len(usage.used_logs)} logs; "
-                "enrol a new member"
-            )
+        This node stores all of them or none. A peer may receive the first ones before the rest.
+        """
+        bodies = list(bodies)
+        for body in bodies:
+            _check_entry(kind, body)
+        with self._host.calls.track():
+            return await self._appender.append(int(kind), bodies)
 
     def read(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
         """Iterate over the events after `cursor`, and stop when none is left.
@@ -220,16 +212,11 @@ class Node:
             await trio.sleep(_POLL_S)
 
     def _open_host(self) -> IndexHost:
-        if self._is_closed:
-            raise trio.ClosedResourceError(f"the node of {self.name} is closed")
+        self._host.calls.require_open()
         return self._host
 
     def _wake_followers(self) -> None:
         self._waiting.unpark_all()
-
-    def _close(self) -> None:
-        self._is_closed = True
-        self._wake_followers()
 
 
 def host_of(node: Node) -> IndexHost:
@@ -248,13 +235,15 @@ class _Events(AsyncIterator[Event]):
 
     async def __anext__(self) -> Event:
         await trio.lowlevel.checkpoint()
-        while True:
-            host_of(self._node)
-            if (event := await self._feed.next_event()) is not None:
-                return event
-            if not self._waits:
-                raise StopAsyncIteration
-            await self._node._waiting.park()  # noqa: SLF001
+        calls = host_of(self._node).calls
+        if (buffered := self._feed.next_buffered()) is not None:
+            return buffered
+        with calls.track():
+            while (event := await self._feed.next_event()) is None and self._waits:
+                await self._node._waiting.park()  # noqa: SLF001
+        if event is None:
+            raise StopAsyncIteration
+        return event
 
 
 def _check_entry(kind: object, body: object) -> None:
@@ -315,16 +304,15 @@ async def open_node(
             identity, partial(IndexHost, identity), program=CHECKPOINT_FORMAT, runtime=SYSTEM_RUNTIME, progress=None
         )
         async with opened as running, trio.open_nursery() as nursery:
-            node = None
             try:
-                network = Network(running, settings, partial(_LOGGER.warning, "%s"))
-                node = Node(running, await nursery.start(network.run))
-                yield node
+                appender = Appender(running)
+                nursery.start_soon(appender.run)
+                network = Network(running, settings, partial(_LOGGER.warning, "%s"), on_unreachable=_log_unreachable)
+                yield Node(running, appender, await nursery.start(network.run))
             except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
                 failure = error  # Raised below, where no nursery wraps it in a group.
             finally:
-                if node is not None:
-                    node._close()  # noqa: SLF001
+                await running.calls.close()
                 nursery.cancel_scope.cancel()
     if failure is not None:
         raise failure

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag
+from mesh.device.chunks import split_to_limits
 from mesh.device.own_logs import EntryDraft, OpenLogs, RecoveredLogs
 from mesh.device.writing import write_batches
 from mesh.shell.identity.keys import Identity
@@ -30,6 +31,10 @@ class AppendResult:
     seq: int
     id: bytes
     run: EntryBatch
+
+
+def _result(batch: EntryBatch) -> AppendResult:
+    return AppendResult(batch.log_id, batch.last_seq, batch.tip_id, batch)
 
 
 class OwnLogs:
@@ -67,16 +72,16 @@ class OwnLogs:
         self, drafts: Sequence[EntryDraft], also: Callable[[BatchStore], None] | None = None
     ) -> list[AppendResult]:
         batches = self.open.sign(drafts, self._runtime.unix_ms(), self._runtime.random_bytes)
+        parts = [part for batch in batches.values() for part in split_to_limits(batch)]
         with self.store.transaction():
-            write_batches(self.store, batches.values())
+            write_batches(self.store, parts)
             if also is not None:
                 also(self.store)
         self.open.committed(batches)
-        appended = [AppendResult(batch.log_id, batch.last_seq, batch.tip_id, batch) for batch in batches.values()]
-        self.unpublished += appended
+        self.unpublished += map(_result, parts)
         if Lane.MONEY in batches:
             self.on_money_committed(batches[Lane.MONEY])
-        return appended
+        return list(map(_result, batches.values()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +100,7 @@ class LogWriter:
     def append_all(
         self, drafts: Sequence[EntryDraft], *, also: Callable[[BatchStore], None] | None = None
     ) -> list[AppendResult]:
-        """Append several entries atomically, and return one result per log."""
+        """Append any number of entries atomically, and return one result per log."""
         return self._logs.append(drafts, also)
 
     def open(self, lane: Lane) -> bytes:

@@ -1,6 +1,8 @@
 """The library's promises, with real stores and TLS on loopback."""
 
 import shutil
+import socket
+import threading
 from contextlib import suppress
 from dataclasses import replace
 
@@ -11,11 +13,13 @@ import trio.testing
 import mesh.node
 from mesh import limits
 from mesh.core.kinds import Kind
-from mesh.errors import LocalError
+from mesh.errors import LocalError, StorageError
 from mesh.node import APPLICATION_KINDS, Authority, Cursor, Entry, Fork, Retraction, Revocation, member, open_node
 from mesh.node.index import LogIndex
 from mesh.replication.events import Received
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.storage.own_logs import LogWriter
+from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import HOST, forge
@@ -288,6 +292,96 @@ async def test_concurrent_appends_stay_within_the_quota(start, monkeypatch):
             for _ in range(10):
                 nursery.start_soon(append, a)
         assert len(await read(a)) == 2
+
+
+async def test_concurrent_appends_share_a_commit_and_get_their_own_entries(start, monkeypatch):
+    commits, append_all, entries = [], LogWriter.append_all, {}
+    monkeypatch.setattr(LogWriter, "append_all", lambda *arguments: commits.append(1) or append_all(*arguments))
+
+    async def append(body):
+        entries[body] = await a.append(KIND, body)
+
+    async with start("a") as a:
+        async with trio.open_nursery() as nursery:
+            for number in range(100):
+                nursery.start_soon(append, b"%d" % number)
+        assert len(entries) == 100 and len(commits) <= 2
+        assert {entry.body: entry for entry in await read(a)} == entries
+
+
+@pytest.mark.parametrize(("count", "size"), [(limits.BATCH_ENTRIES_MAX + 1, 1), (20, limits.ENTRY_BODY_BYTES_MAX)])
+async def test_commit_larger_than_a_batch_replicates_and_reopens(start, count, size):
+    async with start("a") as a, start("b", a) as b:
+        entries = await write(a, 1)
+        await take(b.follow(), 1)
+        entries += await a.append_many(KIND, (bytes(size) for _ in range(count)))
+        assert await take(b.follow(), count + 1) == entries
+    async with start("a") as a, start("c", a) as c:
+        assert await take(c.follow(), count + 1) == entries
+
+
+async def test_append_many_stores_all_or_nothing(start, monkeypatch):
+    monkeypatch.setattr(limits, "QUOTA_MONEY_BYTES_MAX", 1_000_000)
+    append_batch, body = BatchStore.append_batch, bytes(30_000)
+
+    def fail_second_batch(store, batch, *arguments, **options):
+        if batch.first_seq:
+            raise StorageError("the disk is full")
+        append_batch(store, batch, *arguments, **options)
+
+    monkeypatch.setattr(BatchStore, "append_batch", fail_second_batch)
+    async with start("a") as a:
+        assert await a.append_many(KIND, []) == []
+        for bodies, error in (([body, "text"], TypeError), ([body] * 40, LocalError), ([body] * 20, StorageError)):
+            with pytest.raises(error):
+                await a.append_many(KIND, bodies)
+    async with start("a") as a:
+        assert await read(a) == []
+
+
+async def test_closing_finishes_the_commit_in_progress_and_refuses_the_waiting_calls(start, monkeypatch):
+    writing, may_finish, append_all, stored = trio.Event(), threading.Event(), LogWriter.append_all, []
+
+    def stall(*arguments):
+        trio.from_thread.run_sync(writing.set)
+        may_finish.wait(DEADLINE_S)
+        return append_all(*arguments)
+
+    async def append():
+        stored.append(await a.append(KIND, b""))
+
+    async def be_refused(call):
+        with pytest.raises(trio.ClosedResourceError):
+            await call()
+        may_finish.set()
+
+    monkeypatch.setattr(LogWriter, "append_all", stall)
+    async with trio.open_nursery() as handlers, start("a") as a:
+        handlers.start_soon(append)
+        await writing.wait()
+        handlers.start_soon(be_refused, append)
+        handlers.start_soon(be_refused, a.follow().__anext__)
+        await trio.testing.wait_all_tasks_blocked()
+    async with start("a") as a:
+        assert len(stored) == 1 and await read(a) == stored
+
+
+@pytest.mark.parametrize("name", ["Test", "TEST"])
+async def test_member_may_have_the_name_of_its_mesh(start, authority, tmp_path, name):
+    authority.enrol(tmp_path / name, name)
+    async with start("a") as a, start(name, a) as namesake, start("b", namesake) as b:
+        assert await write(a, 1) == await take(b.follow(), 1)
+
+
+@pytest.mark.usefixtures("authority")
+async def test_unreachable_peer_is_logged(tmp_path, monkeypatch):
+    send, warnings = trio.open_memory_channel(10)
+    monkeypatch.setattr(member._LOGGER, "warning", lambda text, *values: send.send_nowait(text % values))
+    with socket.socket() as closed:
+        closed.bind((HOST, 0))
+        port = closed.getsockname()[1]
+        async with open_node(tmp_path / "a", host=HOST, peers=[(HOST, port)]):
+            assert await take(warnings, 1) == [f"cannot reach {HOST}:{port}: connection refused; still trying"]
 
 
 async def test_iterators_that_share_a_cursor_divide_the_events(start):

@@ -1,0 +1,116 @@
+"""Group commit: the appends that arrive during one disk sync share the next."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import islice
+from typing import Final
+
+import trio
+
+from mesh.device.own_logs import EntryDraft
+from mesh.errors import LocalError
+from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
+from mesh.node.events import Entry
+from mesh.node.index import APPLICATION_LANE
+from mesh.shell.devices.host import Host
+from mesh.shell.storage.own_logs import LogWriter
+
+_QUOTA_SHARE_MAX: Final = 0.99
+"""No entry begins beyond this, so that peers never refuse one."""
+_HEADER_BYTES_MAX: Final = ENTRY_BYTES_MAX - ENTRY_BODY_BYTES_MAX
+
+
+@dataclass(slots=True, eq=False)
+class _Request:
+    drafts: Sequence[EntryDraft]
+    done: trio.Event = field(default_factory=trio.Event)
+    result: list[Entry] | Exception = field(default_factory=list)
+
+    def finish(self, result: list[Entry] | Exception) -> None:
+        self.result = result
+        self.done.set()
+
+
+class Appender:
+    """Writes a member's entries in the order of the calls, while :meth:`run` runs."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._queue: dict[_Request, None] = {}
+        self._queued = trio.Event()
+
+    async def append(self, kind: int, bodies: Sequence[bytes]) -> list[Entry]:
+        """Store all entries or none. Once their commit has begun, the call can no longer be cancelled."""
+        if not bodies:
+            await trio.lowlevel.checkpoint()
+            return []
+        await trio.lowlevel.checkpoint_if_cancelled()
+        request = _Request([EntryDraft(APPLICATION_LANE, kind, body) for body in bodies])
+        self._queue[request] = None
+        self._queued.set()
+        try:
+            await request.done.wait()
+        except trio.Cancelled:
+            if request in self._queue:
+                del self._queue[request]
+                raise
+            with trio.CancelScope(shield=True):  # The cancellation takes effect at the caller's next checkpoint.
+                await request.done.wait()
+        if isinstance(request.result, Exception):
+            raise request.result
+        return request.result
+
+    async def run(self) -> None:
+        while True:
+            await self._queued.wait()
+            requests, self._queue, self._queued = list(self._queue), {}, trio.Event()
+            try:
+                with trio.CancelScope(shield=True):
+                    await self._commit(self._admit(requests))
+            except BaseException as error:
+                # Each caller gets the failure. Ctrl-C also ends the node, and must leave none of them waiting.
+                failure = (
+                    error if isinstance(error, Exception) else trio.BrokenResourceError("the node was interrupted")
+                )
+                for request in requests:
+                    if not request.done.is_set():
+                        request.finish(failure)
+                if failure is not error:
+                    raise
+
+    def _admit(self, requests: Sequence[_Request]) -> list[_Request]:
+        """Refuse the requests that peers would not accept, and return the others."""
+        name, usage, admitted = self._host.certificate.name, replace(self._host.usage(APPLICATION_LANE)), []
+        if self._host.is_revoked:
+            raise LocalError(f"{name} was revoked, so no peer would trust the entry; enrol a new member")
+        for request in requests:
+            sizes = [len(draft.body) + _HEADER_BYTES_MAX for draft in request.drafts]
+            last_starts_at = (usage.size_bytes + sum(sizes[:-1])) / usage.quota.size_bytes
+            if max(usage.share, last_starts_at) < _QUOTA_SHARE_MAX:
+                usage.size_bytes += sum(sizes)
+                admitted.append(request)
+            else:
+                used = f"{usage.size_bytes:,} bytes in {len(usage.used_logs)} logs"
+                request.finish(LocalError(f"{name} has too little quota left, after {used}; enrol a new member"))
+        return admitted
+
+    async def _commit(self, requests: Sequence[_Request]) -> None:
+        if drafts := [draft for request in requests for draft in request.drafts]:
+            entries = iter(await self._host.with_pen(partial(self._write, drafts)))
+            for request in requests:
+                request.finish(list(islice(entries, len(request.drafts))))
+
+    def _write(self, drafts: Sequence[EntryDraft], writer: LogWriter) -> list[Entry]:
+        if (head := writer.head(APPLICATION_LANE)) is not None and head.log_id in self._host.node.untrusted_from:
+            writer.finish(APPLICATION_LANE)
+        (appended,), name = writer.append_all(drafts), self._host.certificate.name
+        return [
+            Entry(name, appended.log_id, seq, identifier, time_ms, kind, body)
+            for identifier, (_, _, seq, _, time_ms, kind, body) in zip(
+                appended.run.ids, appended.run.fields, strict=True
+            )
+            if seq > 0
+        ]
