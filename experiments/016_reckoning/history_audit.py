@@ -220,15 +220,15 @@ def reimburse(history: History, claims: list[Reimbursement], decisions: list[Dec
     return credited.total()
 
 
-def credit_missing_top_ups(history: History, claims: list[TopUpCredit], adjusted: int) -> Counter[bytes]:
-    """Return the credits by till, less the amount `adjusted`. The claims must be sorted by entry id."""
+def credit_missing_top_ups(history: History, claims: list[TopUpCredit], adjusted: int) -> Counter[tuple[bytes, int]]:
+    """Return the credits by till and amount, less the amount `adjusted`. The claims must be sorted by entry id."""
     top_ups = (history.taps[step] for step in history.top_ups(history.steps))
     posted = Counter((sha256(tap.log.device.key).digest()[:4], tap.amount) for tap in top_ups)
-    stated, by_till = dict[tuple[bytes, int], int](), Counter[bytes]()
+    stated, by_till = dict[tuple[bytes, int], int](), Counter[tuple[bytes, int]]()
     for one in sorted(claims, key=lambda one: (-one.number, -one.times)):
         stated.setdefault((one.till, one.amount), one.times)
     for (till, amount), times in stated.items():
         missing = amount * max(0, times - posted[till, amount])
-        by_till[till] += max(0, missing - adjusted)
+        by_till[till, amount] += max(0, missing - adjusted)
         adjusted = max(0, adjusted - missing)
     return by_till

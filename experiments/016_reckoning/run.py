@@ -108,8 +108,8 @@ class Ledger:
     payouts: list[payout_audit.Payout] = field(default_factory=list)
     in_suspense: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
     """The change of balance of each tap that was posted to suspense, by (wristband, hash prefix of its new record)."""
-    credited_top_ups: Counter[bytes] = field(default_factory=Counter)
-    """By the till's key id."""
+    credited_top_ups: Counter[tuple[bytes, bytes, int]] = field(default_factory=Counter)
+    """By wristband, the till's key id, and the amount of one top-up."""
     adjustments: dict[bytes, list[adjustment_audit.Adjustment]] = field(default_factory=dict)
     """Those in effect, by wristband. They are in `accounts` and `balances`, but not in `by_device` or `registers`."""
 
@@ -301,7 +301,7 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
         credit = history_audit.reimburse(history, own.reimbursements, own.decisions)
         posted = adjustment_audit.posted_top_ups(ledger.adjustments.get(wristband, []))
         by_till = history_audit.credit_missing_top_ups(history, own.top_up_credits, posted)
-        ledger.credited_top_ups += by_till
+        ledger.credited_top_ups.update({(wristband, *key): amount for key, amount in by_till.items()})
         credit += by_till.total()
         if credit:
             ledger.balances[wristband] += credit

@@ -27,6 +27,7 @@ from mesh.views.wristbands.cases import BranchTap, DoubleSpendCase, select_wrist
 from mesh.views.wristbands.charges import ChargeDraft, draft_charge, follow_decision
 from mesh.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
 from mesh.views.wristbands.other_hands import list_taps, select_dispute
+from mesh.views.wristbands.preview import preview_balance
 from mesh.views.wristbands.reimbursements import preview_decision
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_decision, require_decision_rules
@@ -41,16 +42,15 @@ class RecordedDecision:
     """The names of the devices that will ignore the decision until they are updated."""
     disputed: tuple[BranchTap, ...]
     """The posted taps that were not the guest's."""
+    balances: tuple[int, int]
+    """The wristband's balance before and after."""
     charge: ChargeDraft | None = None
     """The transfers between the wristband and its replacements that follow from the decision."""
 
     @property
     def after(self) -> DoubleSpendCase:
-        """The case with the wristband's new account."""
-        account = self.draft.account
-        if self.charge is not None:
-            account = replace(account, balance_minor=self.charge.balances[self.before.card][1])
-        return replace(self.before, account=account)
+        """The case with the decision, but without its transfers."""
+        return replace(self.before, account=self.draft.account)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +62,7 @@ class RecordedTopUpCredit:
     """The number of top-ups of this till and amount that have a valid entry."""
     account: WristbandAccount
     """The wristband's account with the credit."""
+    balance_minor: int
     currency: Currency
     outdated_devices: tuple[str, ...]
 
@@ -85,11 +86,14 @@ async def record_decision(
             draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
             charge = follow_decision(source, selection.case, draft, config)
             draft = replace(draft, is_new=draft.is_new or charge is not None)
-            taps = () if action is CaseAction.WRITE_OFF else list_taps(source, selection.case.card)
+            card, wristbands = selection.case.card, source.wristband_source()
+            balances = charge.balances[card] if charge else preview_balance(wristbands, card, {card: draft.account})
+            taps = () if action is CaseAction.WRITE_OFF else list_taps(source, card)
         posted = (tap for tap in taps if tap.transaction.is_posted)
         disputed = tuple(tap for tap in posted if tap.transaction.written in draft.decision.disputed)
         outdated = _outdated_devices(device.views, min(config.rules, RULES_ACCOUNTS))
-        review(planned := RecordedDecision(selection.case, draft, config.currency, outdated, disputed, charge))
+        planned = RecordedDecision(selection.case, draft, config.currency, outdated, disputed, balances, charge)
+        review(planned)
         if draft.is_new:
             transfers = [] if charge is None else _charge_entries(device.views, charge)
             await append_entries(device, [(draft.decision.kind, draft.decision.encode()), *transfers])
@@ -128,19 +132,19 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
         with open_cases(venue / MANAGER_DIRECTORY) as source:
             card = select_wristband(source, number)
             account = source.account(card)
-        credit = draft_top_up_credit(card, account, key_id(certificate.log_key), amount_minor, count)
+            credit = draft_top_up_credit(card, account, key_id(certificate.log_key), amount_minor, count)
+            after = account if credit is None else preview_decision(account, credit, config.rules)
+            _, balance_minor = preview_balance(source.wristband_source(), card, {card: after})
         posted = count_posted(account, key_id(certificate.log_key), amount_minor)
         if credit is not None:
-            after = preview_decision(account, credit, config.rules)
             if after.balance_minor < min(0, account.balance_minor) and outgoing_reissues(account):
                 raise CannotResolve(
                     "the earlier credit was larger, and the guest has already moved it to a new wristband"
                 )
             await device.append(Lane.CONTROL, Kind.TOP_UP_CREDIT, credit.encode())
-            account = after
         outdated = _outdated_devices(device.views, RULES_ACCOUNTS)
         return RecordedTopUpCredit(
-            card, certificate.name, credit is not None, posted, account, config.currency, outdated
+            card, certificate.name, credit is not None, posted, after, balance_minor, config.currency, outdated
         )
 
 

@@ -66,8 +66,8 @@ def download_sales(visit: Visit) -> Download:
 @routes.action("/sales/balances", "Computing the balances")
 def download_balances(form: Submission) -> Download:
     with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        balances, currency = takings_report.stored_balances(holdings.views), event_config(holdings.views).currency
-        rows = find_finality(holdings).mark_rows(takings_report.wristband_rows(balances, currency))
+        balances, config = takings_report.stored_balances(holdings), event_config(holdings.views)
+        rows = find_finality(holdings).mark_rows(takings_report.wristband_rows(*balances, config))
     return _csv("wristbands", rows, form.flag("decimal_comma"))
 
 

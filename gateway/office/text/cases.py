@@ -268,7 +268,7 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
         )
     if recorded.charge is not None:
         yield from charge_lines(recorded.charge)
-    yield _next_step(case, action, money)
+    yield _next_step(case, action, recorded.balances[1], money)
     yield from _outdated_lines(recorded.outdated_devices)
 
 
@@ -281,7 +281,7 @@ def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> 
     credited_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
     yield f"Credited to wristband {number} for missing top-ups: {money(credited_minor)} in total."
     yield (
-        f"Balance: {money(account.balance_minor)}. If the top-up from {recorded.till} syncs later, it replaces the "
+        f"Balance: {money(recorded.balance_minor)}. If the top-up from {recorded.till} syncs later, it replaces the "
         "credit."
     )
     if recorded.posted and credited_minor:
@@ -289,7 +289,7 @@ def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> 
             f"WARNING: the balance already includes {recorded.posted} of these top-ups. Unless the guest made another "
             "one, repeat this command with --count 0."
         )
-    if account.balance_minor > 0:
+    if recorded.balance_minor > 0:
         yield (
             f"If the wristband is lost, replaced or declined, 'reissue {number}' at a till moves that balance to a new "
             "one."
@@ -302,8 +302,8 @@ def _outdated_lines(devices: Sequence[str]) -> Iterator[str]:
         yield f"WARNING: these devices may ignore this decision until their software is updated: {', '.join(devices)}"
 
 
-def _next_step(case: DoubleSpendCase, action: CaseAction, money: _Money) -> str:
-    number, balance_minor = wristband_number(case.card), case.account.balance_minor
+def _next_step(case: DoubleSpendCase, action: CaseAction, balance_minor: int, money: _Money) -> str:
+    number = wristband_number(case.card)
     if action is CaseAction.UNBLOCK and case.is_replaced:
         return "The replacement wristband on that branch can pay again. The others stay blocked."
     if action is CaseAction.UNBLOCK and case.is_blocked:

@@ -73,9 +73,8 @@ def history_document(source: CaseSource, card: bytes) -> Fields:
 
 
 def _balance_fields(account: WristbandAccount, statement: AccountStatement) -> Fields:
-    """Unlike a guest, the office also sees an overdraft."""
     return {
-        "balance_minor": statement.owed_minor or min(0, statement.balance_minor),
+        "balance_minor": statement.signed_minor,
         "posted_minor": account.balance_minor,
         "has_missing_taps": statement.has_gaps,
         "unconfirmed_minor": statement.unconfirmed_minor,
@@ -139,6 +138,7 @@ def search_document(source: CaseSource, matches: TopUpMatches, history: Fields |
 def top_up_credit_fields(recorded: RecordedTopUpCredit, reached: Sequence[str]) -> Fields:
     return {
         **_account_fields(recorded.card, recorded.account),
+        "balance_minor": recorded.balance_minor,
         "till": recorded.till,
         "is_new": recorded.is_new,
         "reached": list(reached),
@@ -158,7 +158,6 @@ def _account_fields(card: bytes, account: WristbandAccount) -> Fields:
     return {
         "wristband": wristband_number(card),
         "card": card.hex(),
-        "balance_minor": account.balance_minor,
         "credited_top_ups_minor": sum(credit.amount_minor for credit in account.borne if credit.is_top_up),
     }
 
@@ -249,7 +248,7 @@ def recorded_fields(recorded: RecordedDecision, reached: Sequence[str]) -> Field
         "action": draft.decision.action.name.lower(),
         "kept": branch_name(draft.decision.kept) or None,
         "is_new": draft.is_new,
-        "balance_minor": case.account.balance_minor,
+        "balance_minor": recorded.balances[1],
         "credited_minor": case.credited_minor,
         "above_cap_minor": draft.above_cap_minor,
         "charge": recorded.charge and charge_fields(recorded.charge),

@@ -65,6 +65,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "or 'choose' a claim that you know is the guest's."
     ),
     ClaimHold.UNDECIDED_CHARGE: _CASES,
+    ClaimHold.OVERCHARGED: "Repeat the charge for the wristband that the night report names. The next run refunds it.",
     ClaimHold.UNFINISHED_TOP_UP: advise("To accept or reject the top-up, ", SettleMissingTaps(), "."),
     ClaimHold.NAME_NOT_LATIN: "Ask the guest how the bank spells the name, and import a new claim.",
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",

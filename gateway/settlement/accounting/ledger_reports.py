@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -35,15 +35,14 @@ from mesh.entries.transaction import Transaction
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.views.lists.staff import cashier_names
 from mesh.views.monitoring.open_bars import OpenBar
-from mesh.views.night.missing_money import sum_missing_sales, sum_unposted_changes
+from mesh.views.night.missing_money import sum_missing_sales, sum_unposted_changes, unposted_changes
 from mesh.views.night.provisional import Finality, find_finality
 from mesh.views.night.scope import WHOLE_EVENT, Scope
 from mesh.views.night.shifts import RegisterShift
 from mesh.views.register.sales import product_names
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.caps import CapViolation
-from mesh.views.wristbands.case_status import find_resolution
-from mesh.views.wristbands.cases import assess_cases, read_tap
+from mesh.views.wristbands.cases import assess_cases, read_tap, status_of
 from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
 from mesh.views.wristbands.losses import TOP_UP_REASONS, LossAccount
 from mesh.views.wristbands.reissues import paid_before_reissue_minor
@@ -99,7 +98,7 @@ class LedgerReports:
                     risk.at_risk_minor,
                     tuple(map(tap, conflict.facts)),
                     risk.lost_minor,
-                    find_resolution(account, conflict)[0],
+                    status_of(source, wristband, account, conflict)[0],
                 )
                 for conflict, risk in assess_cases(source, wristband, account)
                 if conflict in account.conflicts
@@ -316,11 +315,14 @@ class LedgerReports:
         """Return the sum of the balances that tills show. Earlier accounting rules deduct only the missing sales."""
         if self._logs.rules_version() < RULES_ADJUSTMENTS:
             return max(0, posted_minor - missing_sales_minor)
+        return posted_minor + sum_unposted_changes(self.cases().wristband_source(), self._uncertain_wristbands())
+
+    def unposted_changes(self) -> dict[bytes, int]:
+        return unposted_changes(self.cases().wristband_source(), self._uncertain_wristbands())
+
+    def _uncertain_wristbands(self) -> Iterable[bytes]:
         in_suspense = (loss.card for loss in self.losses() if loss.account is LossAccount.SUSPENSE)
-        wristbands = gap_candidates(self._rows, [*self._ingest.sightings.cards(), *in_suspense])
-        return posted_minor + sum_unposted_changes(
-            self.cases().wristband_source(), self._rows.prefetch_taps(wristbands)
-        )
+        return self._rows.prefetch_taps(gap_candidates(self._rows, [*self._ingest.sightings.cards(), *in_suspense]))
 
     def missing_sales(self) -> int:
         """Return the sales that only wristbands show, which the night report does not count as owed to guests."""

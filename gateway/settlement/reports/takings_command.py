@@ -43,13 +43,14 @@ class _Source:
     config: VenueConfig | None
     cashiers: Mapping[int, str]
     takings: Callable[[Scope], TakingsReport]
-    balances: Callable[[], Mapping[bytes, int]]
+    balances: Callable[[], tuple[dict[bytes, int], dict[bytes, int]]]
 
     @classmethod
     def of_ledger(cls, ledger: VenueLedger) -> _Source:
         logs, takings = ledger.reports.holdings(), partial(ledger.reports.takings, takings_report.start_of_hour)
         logs.fold_closes()
-        return cls(logs, ledger.document(), ledger.reports.cashier_names(), takings, ledger.reports.wristband_balances)
+        config, cashiers, reports = ledger.document(), ledger.reports.cashier_names(), ledger.reports
+        return cls(logs, config, cashiers, takings, lambda: (reports.wristband_balances(), reports.unposted_changes()))
 
     @classmethod
     def of_holdings(cls, holdings: Holdings) -> _Source:
@@ -63,7 +64,7 @@ class _Source:
             )
             return report
 
-        balances = partial(takings_report.stored_balances, views)
+        balances = partial(takings_report.stored_balances, holdings)
         return cls(holdings, views.venue.document(), cashier_names(views.staff.known()), takings, balances)
 
 
@@ -117,7 +118,7 @@ def show_takings(
                 if file is not None:
                     write_new_file(file, encode(finality.mark_rows(scope.mark_rows(rows))))
             if to_wristbands is not None:
-                balances = takings_report.wristband_rows(source.balances(), currency)
+                balances = takings_report.wristband_rows(*source.balances(), source.config)
                 write_new_file(to_wristbands, encode(find_finality(source.logs).mark_rows(balances)))
                 if request.night is not None:
                     click.echo(f"Note: the balances in {to_wristbands} include all nights.", err=True)

@@ -13,9 +13,13 @@ from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from mesh.core.csv_export import NameCell
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
+from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.formatting.sales_table import format_sales
 from mesh.formatting.table import format_section, join_sections
-from mesh.views.device_views import DeviceViews
+from mesh.views.config.document import VenueConfig
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.missing_money import unposted_changes
+from mesh.views.night.wristbands import TapReader, examine_wristbands
 from mesh.views.register.day import AdjustmentGroup
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
 from mesh.views.register.z_report import CREDIT_LABELS
@@ -191,11 +195,14 @@ def takings_rows(
         yield [NameCell(name), hour, takings.sales, *amounts]
 
 
-def wristband_rows(balances: Mapping[bytes, int], currency: Currency) -> Iterator[Sequence[str]]:
+def wristband_rows(posted: dict[bytes, int], unposted: dict[bytes, int], config: VenueConfig) -> Iterator[list[str]]:
     """Yield a CSV header and the wristband balances, largest first. The column `left` sums to what guests are owed."""
-    yield ("wristband", "left", "overdrawn")
+    unposted = unposted if config.rules >= RULES_ADJUSTMENTS else {}
+    balances = posted | {wristband: posted.get(wristband, 0) + minor for wristband, minor in unposted.items()}
+    yield (header := ["wristband", "left", "overdrawn", *(["unposted"] if unposted else [])])
     for wristband, balance_minor in sorted(balances.items(), key=lambda item: (-item[1], item[0])):
-        yield wristband_number(wristband), *_format_all((max(0, balance_minor), max(0, -balance_minor)), currency)
+        amounts = max(0, balance_minor), max(0, -balance_minor), unposted.get(wristband, 0)
+        yield [wristband_number(wristband), *_format_all(amounts, config.currency)][: len(header)]
 
 
 def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str, object]:
@@ -281,7 +288,9 @@ def start_of_hour(time_ms: int) -> int:
     return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
 
 
-def stored_balances(views: DeviceViews) -> dict[bytes, int]:
-    """Return the balances other than zero, by wristband id."""
+def stored_balances(holdings: Holdings) -> tuple[dict[bytes, int], dict[bytes, int]]:
+    """Return the posted balances other than zero, and what missing taps add to them, by wristband id."""
+    views, reader = holdings.views, TapReader(holdings)
     cards = {*views.cards.cards(), *(signed.body.card for signed in views.cards.adjustments())}
-    return {card: left for card in cards if (left := views.cards.account(card).balance_minor)}
+    posted = {card: left for card in cards if (left := views.cards.account(card).balance_minor)}
+    return posted, unposted_changes(reader.source, examine_wristbands(holdings, reader).uncertain())

@@ -30,6 +30,7 @@ from mesh.views.night.holdings import Holdings, has_ledger
 from mesh.views.night.nights import find_nights
 from mesh.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
 from mesh.views.unfinished_top_ups import unfinished_top_ups
+from mesh.views.wristbands.replacements import overcharged_minor
 
 _NAMES_SHOWN_MAX: Final = 10
 
@@ -41,6 +42,7 @@ class ClaimHold(StrEnum):
     UNKNOWN_WRISTBAND = "unknown_wristband"
     REPLACED_WRISTBAND = "replaced_wristband"
     UNDECIDED_CHARGE = "undecided_charge"
+    OVERCHARGED = "overcharged"
     UNFINISHED_TOP_UP = "unfinished_top_up"
     NAME_NOT_LATIN = "name_not_latin"
     WITHDRAWN = "claim_ended"
@@ -54,6 +56,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
     ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
     ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
+    ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
     ClaimHold.UNFINISHED_TOP_UP: "a top-up was interrupted, and the guest may be owed this amount too",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
     ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
@@ -113,16 +116,18 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             ClaimHold.NAME_NOT_LATIN: method is PayoutMethod.TRANSFER and not _has_latin_name(claim),
         }
         reasons = tuple(reason for reason, is_true in applies.items() if is_true)
+        further = {
+            ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
+            ClaimHold.OVERCHARGED: 0 if payable.is_replaced else overcharged_minor(views.cards, wristband),
+            ClaimHold.UNFINISHED_TOP_UP: unfinished[wristband],
+        }
         if reasons and (payable.amount_minor or not is_paid):
             held.append(HeldBack(wristband, payable.amount_minor, reasons))
         elif payable.amount_minor:
             payments.append(Payment(claim, payable, method))
-        elif not (payable.held_back_minor or unfinished[wristband]):
+        elif not any(further.values()):
             nothing_due += 1
-        if payable.held_back_minor:
-            held.append(HeldBack(wristband, payable.held_back_minor, (ClaimHold.UNDECIDED_CHARGE,)))
-        if unfinished[wristband]:
-            held.append(HeldBack(wristband, unfinished[wristband], (ClaimHold.UNFINISHED_TOP_UP,)))
+        held += [HeldBack(wristband, minor, (reason,)) for reason, minor in further.items() if minor]
     return Plan(currency, payments, held, nothing_due, list(_find_obstacles(holdings)))
 
 

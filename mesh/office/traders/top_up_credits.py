@@ -11,6 +11,8 @@ from mesh.entries.top_up_credit import TopUpCredit
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.adjustments import NightAdjustment
 from mesh.views.night.record import DeviceRecord
+from mesh.views.wristbands.losses import suspense_transactions
+from mesh.views.wristbands.missing_top_ups import TOP_UPS
 
 
 def credit_adjustments(views: DeviceViews, last_night: int) -> Iterator[NightAdjustment]:
@@ -18,7 +20,8 @@ def credit_adjustments(views: DeviceViews, last_night: int) -> Iterator[NightAdj
     if views.money_rules() < RULES_ADJUSTMENTS:
         return
     log_ids = views.cards.log_ids()
-    for (credit, entry_id, log, seq), amount_minor in views.cards.top_up_credits():
+    for (credit, entry_id, log, seq), granted_minor in views.cards.top_up_credits():
+        amount_minor = max(0, granted_minor - _forked_minor(views, credit))
         if amount_minor and (tills := views.devices.sealing(credit.till)):
             night, serial = max((min(_open_night(views, till), last_night), till.serial) for till in tills)
             yield NightAdjustment(night, log_ids[log], seq, entry_id, as_adjustment(credit, serial, amount_minor))
@@ -32,6 +35,18 @@ def as_adjustment(credit: TopUpCredit, serial: int, amount_minor: int) -> Manage
         card=credit.card,
         serial=serial,
         top_ups_minor=max(0, min(amount_minor, credit.count * credit.amount_minor)),
+    )
+
+
+def _forked_minor(views: DeviceViews, credit: TopUpCredit) -> int:
+    """Sum the credited top-ups that a statement already counts, because only a fork makes them untrusted."""
+    account, log_ids = views.cards.account(credit.card), views.cards.log_ids()
+    accepted = {one.body.subject for one in account.adjustments if one.body.wristband_minor}
+    return sum(
+        tap.amount_minor
+        for tap in suspense_transactions(account, set(filter(views.cards.is_aborted, account.uncounted)))
+        if tap.operation in TOP_UPS and (tap.author, tap.amount_minor) == (credit.till, credit.amount_minor)
+        if tap.written not in accepted and not views.trust.is_revoked(log_ids[tap.log])
     )
 
 

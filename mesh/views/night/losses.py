@@ -148,10 +148,14 @@ def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Word
         if (one := assess_replaced(holdings.views.cards, card)) and one.needs_decision:
             number, suggested = wristband_number(card), wording.money(one.suggested_minor)
             text = f"Wristband {number} was replaced, and the guest may have received {suggested} twice."
-            if one.charged_minor or not one.suggested_minor:
+            if one.overcharged_minor:
+                excess = wording.money(one.overcharged_minor)
+                text = f"Wristband {number} was replaced, and the guest may have been charged {excess} too much."
+            elif one.charged_minor or not one.suggested_minor:
                 text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
             remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
-            yield Problem("undecided_charge", Severity.WARNING, number, text, remedy, one.suggested_minor)
+            amount_minor = one.overcharged_minor or one.suggested_minor
+            yield Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
         elif one and (left_minor := _left_behind_minor(holdings, card)):
             number, successors = wristband_number(card), " and ".join(map(wristband_number, one.kept))
             text = f"Wristband {number} was replaced by {successors}, but still has {wording.money(left_minor)}."

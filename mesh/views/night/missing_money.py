@@ -102,6 +102,11 @@ def sum_missing_sales(views: DeviceViews, source: WristbandSource, cards: Iterab
     return sum(_amounts(gap)[1] - _voided_minor(gap, views.money_rules()) for gap in gaps)
 
 
+def unposted_changes(source: WristbandSource, cards: Iterable[bytes]) -> dict[bytes, int]:
+    """Return what gaps add to each posted balance, other than zero."""
+    return {card: minor for card in cards if (minor := wristband_statement(source, card).unposted_minor)}
+
+
 def sum_unposted_changes(source: WristbandSource, cards: Iterable[bytes]) -> int:
     """Return what gaps add to the positive posted balances, as tills and guests see them; negative for spending."""
     total_minor = 0

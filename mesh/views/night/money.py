@@ -94,10 +94,8 @@ class EventMoney:
         self._losses = list_losses(holdings, self.wristbands.losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if holdings.views.money_rules() >= RULES_ADJUSTMENTS:
-            in_suspense = (card for card, loss, _ in self.wristbands.losses if loss.account is LossAccount.SUSPENSE)
-            cards = {*self.wristbands.with_gaps, *self.wristbands.replaced, *in_suspense}
             sales_minor = sum(found.spent_minor for found in _of_readers(holdings, missing))
-            self._other_unposted_minor = sum_unposted_changes(reader.source, cards) + sales_minor
+            self._other_unposted_minor = sum_unposted_changes(reader.source, self.wristbands.uncertain()) + sales_minor
             self._untrusted_top_ups_minor = self.wristbands.untrusted_top_ups_minor
 
     def section(self, number: int, *, night_only: bool = False) -> MoneySection:

@@ -14,7 +14,13 @@ from mesh.entries.tap_body import TapBody, decode_tap
 from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.errors import StorageError
 from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.losses import WristbandLoss, explain_losses, suspense_transactions, untrusted_top_ups_minor
+from mesh.views.wristbands.losses import (
+    LossAccount,
+    WristbandLoss,
+    explain_losses,
+    suspense_transactions,
+    untrusted_top_ups_minor,
+)
 from mesh.views.wristbands.missing_writes import has_gaps, record_consumed, unexplained_reads
 from mesh.views.wristbands.overview import scan_wristbands
 from mesh.views.wristbands.witnesses import WristbandSource
@@ -40,6 +46,11 @@ class WristbandFindings:
     losses: list[AttributedLoss] = field(default_factory=list)
     unposted: defaultdict[bytes, dict[bytes, int]] = field(default_factory=lambda: defaultdict(dict))
     """The seqs of the aborted, repeated and unfounded taps, by log id and entry id prefix."""
+
+    def uncertain(self) -> set[bytes]:
+        """Return the wristbands whose balance may differ from the posted one."""
+        in_suspense = (card for card, loss, _ in self.losses if loss.account is LossAccount.SUSPENSE)
+        return {*self.with_gaps, *self.replaced, *in_suspense}
 
 
 class TapReader:

@@ -38,6 +38,7 @@ from mesh.views.wristbands.evidence import DoubleSpendProof, prove_double_spend
 from mesh.views.wristbands.number import DIGITS, wristband_number
 from mesh.views.wristbands.reimbursements import credits_for, net_debit
 from mesh.views.wristbands.reissues import conflicting_reissues, outgoing_reissues, record_after_reissue
+from mesh.views.wristbands.replacements import assess_replaced
 from mesh.views.wristbands.risk import Risk, assess_wristband
 from mesh.views.wristbands.top_up_voids import is_top_up_void
 from mesh.views.wristbands.witnesses import WristbandSource
@@ -239,7 +240,16 @@ def build_case(
         taps = [write for write in writes if not write.is_stand_in] or [first]
         branches.append(Branch(tuple(read_tap(source, tap) for tap in taps), tuple(write.written for write in writes)))
     branches.sort(key=lambda branch: (branch.taps[0].time_ms or 0, branch.first_record))
-    return DoubleSpendCase(card, conflict, account, tuple(branches), *find_resolution(account, conflict), risk)
+    return DoubleSpendCase(card, conflict, account, tuple(branches), *status_of(source, card, account, conflict), risk)
+
+
+def status_of(
+    source: CaseSource, card: bytes, account: WristbandAccount, conflict: ConflictBranches
+) -> tuple[Resolution | None, SignedDecision | None]:
+    """Like :func:`find_resolution`, but a charge that has become too high reopens the case."""
+    resolution, decision = find_resolution(account, conflict)
+    replaced = resolution is Resolution.CHARGED and assess_replaced(source.wristband_source().cards, card, account)
+    return None if replaced and replaced.overcharged_minor else resolution, decision
 
 
 def read_entry(

@@ -14,12 +14,19 @@ from mesh.core.currency import Currency
 from mesh.entries.case_decision import CaseAction
 from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.config.document import VenueConfig
+from mesh.views.wristbands.account import SignedAdjustment
+from mesh.views.wristbands.adjustments import latest_adjustments
 from mesh.views.wristbands.cases import CaseSource, DoubleSpendCase, cases_of
 from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.reissues import charge_adjustments, reviewed_minor, transferred_minor
+from mesh.views.wristbands.preview import preview_balance
+from mesh.views.wristbands.reissues import (
+    REVIEW_SUBJECT,
+    charge_adjustments,
+    latest_review,
+    transferred_minor,
+)
 from mesh.views.wristbands.replacements import ReplacedAccount, assess_replaced, with_successors
 from mesh.views.wristbands.resolution import CannotResolve, DecisionDraft, require_decision_rules
 from mesh.views.wristbands.witnesses import Wristbands
@@ -33,7 +40,7 @@ class ChargeDraft:
     adjustments: tuple[ManagerAdjustment, ...]
     """To be committed together. Empty if the charge is already in effect."""
     balances: dict[bytes, tuple[int, int]]
-    """Each wristband's posted balance before and after."""
+    """Each wristband's balance before and after."""
 
 
 def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_minor: int | None = None) -> ChargeDraft:
@@ -52,7 +59,7 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
         )
     if amount_minor < replaced.minimum_minor:
         raise CannotResolve(f"at least {money(replaced.minimum_minor)} must be charged: the office has paid that out")
-    return _draft(cards, replaced, config.currency, amount_minor, is_review=True)
+    return _draft(source, replaced, config.currency, amount_minor, is_review=True)
 
 
 def awaits_unblock(source: CaseSource, replaced: ReplacedAccount) -> bool:
@@ -74,22 +81,25 @@ def follow_decision(
     amount_minor = max(replaced.minimum_minor, min(replaced.charged_minor, replaced.suggested_minor))
     if action is CaseAction.UNBLOCK or (action is CaseAction.WRITE_OFF and case.is_use_after_reissue):
         amount_minor = min(replaced.maximum_minor, replaced.due_minor(with_purchases=False))
-    charge = _draft(cards, replaced, config.currency, amount_minor, is_review=reviewed_minor(draft.account) is not None)
+    charge = _draft(source, replaced, config.currency, amount_minor, is_review=latest_review(draft.account) is not None)
     return charge if charge.adjustments else None
 
 
 def _draft(
-    cards: Wristbands, replaced: ReplacedAccount, currency: Currency, amount_minor: int, *, is_review: bool
+    source: CaseSource, replaced: ReplacedAccount, currency: Currency, amount_minor: int, *, is_review: bool
 ) -> ChargeDraft:
-    card, totals, left_minor = replaced.card, dict(replaced.rejected), amount_minor
+    wristbands = source.wristband_source()
+    cards, card, totals, left_minor = wristbands.cards, replaced.card, dict(replaced.rejected), amount_minor
     for new, limit_minor in replaced.kept.items():
         totals[new] = min(left_minor, limit_minor)
         left_minor -= totals[new]
     accounts = {card: replaced.account} | {one: cards.account(one) for one in with_successors(cards, totals, card)}
     earlier = {(one.card, one.subject): one for account in accounts.values() for one in charge_adjustments(account)}
     number = 1 + max((one.number for one in earlier.values()), default=0)
-    review_subject = replaced.shortfall_minor.to_bytes(HASH_PREFIX_BYTES)
-    review = ManagerAdjustment(reason=Reason.OWN_PURCHASES, subject=review_subject, number=number, card=card)
+    seen = max(0, amount_minor - replaced.own_shortfall_minor), replaced.shortfall_minor
+    review = ManagerAdjustment(
+        reason=Reason.OWN_PURCHASES, subject=REVIEW_SUBJECT.pack(*seen), number=number, card=card
+    )
     adjustments, changes = list[ManagerAdjustment](), Counter[bytes]()
     for old, new, total_minor in _transfers(cards, replaced, totals):
         if total_minor > AMOUNT_MINOR_MAX:
@@ -98,9 +108,13 @@ def _draft(
             if change_minor := signed_minor - earlier.get((one, old + new), review).wristband_minor:
                 changes[one] += change_minor
                 adjustments.append(replace(review, subject=old + new, card=one, wristband_minor=signed_minor))
-    if is_review and reviewed_minor(replaced.account) != replaced.shortfall_minor:
+    if is_review and latest_review(replaced.account) != seen:
         adjustments.append(review)
-    balances = {one: (account.balance_minor, account.balance_minor + changes[one]) for one, account in accounts.items()}
+    for one, account in accounts.items():
+        unsigned = (SignedAdjustment(body, b"", 0, 0) for body in adjustments if body.card == one)
+        effective = tuple(latest_adjustments((*account.adjustments, *unsigned)))
+        accounts[one] = replace(account, balance_minor=account.balance_minor + changes[one], adjustments=effective)
+    balances = {one: preview_balance(wristbands, one, accounts) for one in accounts}
     return ChargeDraft(replaced, currency, amount_minor, tuple(adjustments), balances)
 
 

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
+from struct import Struct
+from typing import Final
 
 from mesh.core.tables import Table
 from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -20,6 +22,8 @@ from mesh.entries.wristband_record import RECORD_BYTES, decode_record, parent_fi
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
 from mesh.views.wristbands.decisions import unblocking_decisions
 from mesh.views.wristbands.payouts import paid_out_minor
+
+REVIEW_SUBJECT: Final = Struct(">QQ")
 
 
 def record_after_reissue(replaced: bytes) -> bytes:
@@ -72,10 +76,14 @@ def transferred_minor(account: WristbandAccount, new: bytes = b"") -> int:
     return sum(one.wristband_minor for one in charge_adjustments(account) if one.subject.startswith(one.card + new))
 
 
-def reviewed_minor(account: WristbandAccount) -> int | None:
-    """Return the overdraft that a manager saw at the latest charge. It is the subject of an adjustment of 0."""
+def latest_review(account: WristbandAccount) -> tuple[int, int] | None:
+    """Return the later or disputed spending that the latest charge included, and the overdraft that its manager saw."""
     reviews = [(one.number, one.subject) for one in charge_adjustments(account) if one.card not in one.subject]
-    return int.from_bytes(max(reviews)[1]) if reviews else None
+    return REVIEW_SUBJECT.unpack(max(reviews)[1]) if reviews else None
+
+
+def reviewed_minor(account: WristbandAccount) -> int | None:
+    return None if (review := latest_review(account)) is None else review[1]
 
 
 def find_duplicate_reissues(

@@ -19,7 +19,13 @@ from mesh.entries.transaction import Transaction
 from mesh.entries.wristband_record import decode_record
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.decisions import is_decided
-from mesh.views.wristbands.reissues import disposed_minor, outgoing_reissues, reviewed_minor, transferred_minor
+from mesh.views.wristbands.reissues import (
+    disposed_minor,
+    latest_review,
+    outgoing_reissues,
+    reviewed_minor,
+    transferred_minor,
+)
 from mesh.views.wristbands.risk import SPENDING
 from mesh.views.wristbands.witnesses import Wristbands
 
@@ -85,20 +91,30 @@ class ReplacedAccount:
         return max(0, min(self.undecided_minor, self.maximum_minor - max(self.charged_minor, self.minimum_minor)))
 
     @property
+    def overcharged_minor(self) -> int:
+        """The part of the charge that a void or an untrusted tap has left without a cause."""
+        others_minor, seen_minor = latest_review(self.account) or (0, 0)
+        limit_minor = self.suggested_minor if self.shortfall_minor < seen_minor else self.maximum_minor
+        return max(0, self.charged_minor - min(limit_minor, self.own_shortfall_minor + others_minor))
+
+    @property
     def needs_decision(self) -> bool:
-        has_fallen = self.shortfall_minor < (reviewed_minor(self.account) or 0)
-        limit_minor = self.suggested_minor if has_fallen else self.maximum_minor
         is_stranded = any(transferred_minor(self.account, new) != left for new, left in self.rejected.items())
-        return bool(self.held_back_minor) or is_stranded or not self.minimum_minor <= self.charged_minor <= limit_minor
+        is_undercharged = self.charged_minor < self.minimum_minor
+        return bool(self.held_back_minor or self.overcharged_minor) or is_stranded or is_undercharged
+
+    @property
+    def own_shortfall_minor(self) -> int:
+        """The shortfall without later or disputed spending."""
+        others_minor = sum(one.amount_minor for one in self.purchases if not one.is_own)
+        others_minor -= sum(credit.amount_minor for credit in self.account.borne if not credit.is_top_up)
+        paid_minor = min(self.shortfall_minor, disposed_minor(self.account))
+        return max(paid_minor, self.shortfall_minor - max(0, others_minor))
 
     def due_minor(self, *, with_purchases: bool) -> int:
         """Return the part of the shortfall that the guest has received twice."""
         own_minor = sum(one.amount_minor for one in self.purchases if one.is_own and with_purchases)
-        others_minor = sum(one.amount_minor for one in self.purchases if not one.is_own)
-        others_minor -= sum(credit.amount_minor for credit in self.account.borne if not credit.is_top_up)
-        paid_minor = min(self.shortfall_minor, disposed_minor(self.account))
-        received_minor = paid_minor + self.duplicated_minor + own_minor
-        return max(paid_minor, min(received_minor, self.shortfall_minor - max(0, others_minor)))
+        return min(disposed_minor(self.account) + self.duplicated_minor + own_minor, self.own_shortfall_minor)
 
 
 def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | None = None) -> ReplacedAccount | None:
@@ -145,6 +161,19 @@ def _late_purchases(
 
 def held_back_minor(cards: Wristbands, card: bytes) -> int:
     """Return how much of this wristband's money must not be paid out or reissued. It may exceed the balance."""
+    held = Counter[bytes]()
+    for old, (new, replaced) in reversed(_previous_wristbands(cards, card).items()):
+        held[new] += replaced.undecided_minor + max(0, held[old] - max(0, replaced.account.balance_minor))
+    return held[card]
+
+
+def overcharged_minor(cards: Wristbands, card: bytes) -> int:
+    """Return what a manager may have to refund of the charges for the wristbands that this one replaced."""
+    return sum(replaced.overcharged_minor for _, replaced in _previous_wristbands(cards, card).values())
+
+
+def _previous_wristbands(cards: Wristbands, card: bytes) -> dict[bytes, tuple[bytes, ReplacedAccount]]:
+    """Map the guest's previous wristbands, newest first, to their direct replacement and their account."""
     pending, chain = [card], dict[bytes, tuple[bytes, ReplacedAccount]]()
     while pending:
         new = pending.pop()
@@ -152,10 +181,7 @@ def held_back_minor(cards: Wristbands, card: bytes) -> int:
             if (replaced := assess_replaced(cards, old)) and new in replaced.kept:
                 chain[old] = new, replaced
                 pending.append(old)
-    held = Counter[bytes]()
-    for old, (new, replaced) in reversed(chain.items()):
-        held[new] += replaced.undecided_minor + max(0, held[old] - max(0, replaced.account.balance_minor))
-    return held[card]
+    return chain
 
 
 def rejected_reissues(account: WristbandAccount) -> list[Transaction]:

@@ -85,6 +85,11 @@ class AccountStatement:
         return max(0, self.movable_minor - self.paid_before_minor)
 
     @property
+    def signed_minor(self) -> int:
+        """The same balance for the office, which also sees an overdraft."""
+        return self.owed_minor or min(0, self.balance_minor)
+
+    @property
     def has_gaps(self) -> bool:
         return bool(self.missing or self.provisional_minor)
 

@@ -51,7 +51,8 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
     ]
     begun = [last_night] if ends else [night for event, night in every_mark if event in BEGINNINGS]
     newest = min(max([1, *begun, *(night for _, night, sums in parts if sums)]), last_night + 1)
-    for till, amount in ledger.credited_top_ups.items() if rules >= 5 else ():
+    credits_left = ledger.credited_top_ups - _top_ups(logs, ledger.posted_taps - trusted - cut_off, accepted)
+    for (_, till, _), amount in credits_left.items() if rules >= 5 else ():
         nights = _open_nights(till, logs, trusted, root_key)
         night, serial = max((min(night, newest, last_night), serial) for night, serial in nights)
         parts.append((serial, night, {"held": amount}))
@@ -79,6 +80,17 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
         if (name, day, amount, repeat, True) not in payments:
             results[name].update({"due": -amount, "paid": amount})
     return dict(results)
+
+
+def _top_ups(logs, entry_ids, accepted):
+    """Sum the top-ups among these entries that no manager has accepted, by wristband, key id and amount."""
+    sums = Counter()
+    for entry, log in AUDITOR.select_entries(logs, MONEY, TAP):
+        if entry.id in entry_ids:
+            _, operation, amount, _, written, *_ = cbor2.loads(entry.body)
+            if TAP_EFFECTS.get(operation) == ("held", 1) and sha256(written[:42]).digest()[:16] not in accepted:
+                sums[written[WRISTBAND_ID], sha256(log.device.key).digest()[:4], amount] += amount
+    return sums
 
 
 def _open_nights(till, logs, trusted, root_key):

@@ -4,21 +4,27 @@ from collections import Counter
 from contextlib import closing
 from random import Random
 
+import psycopg
 import pytest
 
+from gateway.backends.delivery import DeliveryStatus
 from gateway.backends.local_ledger import ACCOUNTS_LEDGER_FILE, LOCAL_LEDGER_FILE, open_local_ledger
+from gateway.backends.postgres import PostgresBackend
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.addresses import parse_upstreams
+from gateway.upstreams.postgres import PostgresAddress
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Role
 from mesh.entries.bank_payout import ReversalReason
 from mesh.entries.manager_adjustment import Reason
+from tests.support.backends.postgres import SUMS, tell
 from tests.support.factory import LogWriter
 from tests.support.histories.adjustments import AdjustedHistory, adjust, fill
 from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.payouts import PayoutScene
+from tests.support.settlement.stores import PostgresLedgers
 
 ACCOUNTS = {
     "sales": Account.VENUE_SALES,
@@ -62,6 +68,23 @@ def test_sums_equal_the_ledgers_in_any_order_and_with_a_lagging_gateway(tmp_path
         expected = ledger.totals().accounts
         assert {name: totals[name] for name in ACCOUNTS} == {name: expected[one] for name, one in ACCOUNTS.items()}
         assert balances == Counter(ledger.reports.wristband_balances())
+
+
+@pytest.mark.full
+async def test_postgresql_backend_has_the_sums_of_a_postgresql_ledger(tmp_path, database_address):
+    batches = uploads(AdjustedHistory(1).logs)
+    with closing(open_local_ledger(tmp_path / ACCOUNTS_LEDGER_FILE, VENUE.root)) as gateway:
+        events = [event for batch in batches for event in deliver(gateway, [batch])]
+    assert {"adjustment", "bank_payout"} <= {event.type for event in events}
+    backend = PostgresBackend(PostgresAddress(database_address))
+    response = await tell(backend, *events)
+    await backend.close()
+    assert response.kind is DeliveryStatus.ACCEPTED
+    with psycopg.connect(database_address) as database, PostgresLedgers(database_address).new(VENUE.root) as ledger:
+        ledger.accept(batches)
+        totals, expected = Counter(dict(database.execute(SUMS).fetchall())), ledger.totals().accounts
+    totals["sales"] *= -1
+    assert {name: totals[name] for name in ACCOUNTS} == {name: expected[one] for name, one in ACCOUNTS.items()}
 
 
 def test_returns_lapses_and_late_names_are_sent_again(tmp_path):

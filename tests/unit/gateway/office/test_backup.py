@@ -12,6 +12,7 @@ from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
 from tests.support.payout_desk import Desk
 from tests.support.processes.programs import unwrap
+from tests.support.settlement.stores import PostgresLedgers
 
 
 @pytest.mark.full
@@ -42,3 +43,22 @@ def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
     assert "37.00" in tapmesh("cases", "history", desk.number, "--venue", desk.venue)
     with closing(SqliteLedger(new / "ledger/settlement.db", event.venue.root)) as ledger:
         assert ledger.reports.wristband_balances() == {event.band.card: 37_00} and ledger.epoch != epoch
+
+
+@pytest.mark.full
+def test_backup_restores_a_postgresql_ledger(tmp_path, database_address):
+    file, new, device = tmp_path / "all.tar.gz", tmp_path / "new", tmp_path / "laptop"
+    with GuestEvent(tmp_path, create_office(tmp_path / "event"), PostgresLedgers(database_address)) as event:
+        tapmesh("venue", "enrol", "Laptop", "--role=settlement", "--venue", event.office, "--device", device)
+        shutil.copytree(tmp_path / "ledger", device, dirs_exist_ok=True)
+        tapmesh("venue", "backup", file, "--venue", event.office, "--ledger-dir", device)
+        event.band.sell(event.bar, 500)
+        event.upload()
+
+    new.mkdir()
+    subprocess.run(["tar", "-xzf", file], cwd=new, check=True)
+    snapshot = (new / "ledger/settlement.db").rename(new / "settlement.db")
+    assert "32.00" in tapmesh("settlement", "summary", "--dir", new / "ledger")
+    tapmesh("settlement", "migrate", "--from", snapshot, "--replace", "--dir", new / "ledger")
+    tapmesh("settlement", "verify", "--dir", new / "ledger")
+    assert "37.00" in tapmesh("settlement", "summary", "--dir", new / "ledger")

@@ -1,7 +1,9 @@
 """A manager charges a replaced wristband's purchases on its case page."""
 
+import csv
 import json
 import re
+from copy import copy
 
 import pytest
 
@@ -40,3 +42,34 @@ def test_purchases_from_before_a_replacement_are_charged(tmp_path):
         assert "Status Charged" in browser.confirm(preview).text
         assert command_json(event, "cases", "history", wristband_number(new.card))["balance_minor"] == 19_350
         assert "from EUR 193.50 to EUR 200.00" in browser.confirm(browser.submit(page, "/cases/resolve")).text
+
+
+@pytest.mark.full
+def test_previews_and_the_csv_include_missing_taps(tmp_path):
+    event = TraderEvent(tmp_path)
+    (bar, dead), new, cloned = event.bars, Wristband(event.venue, 77), Wristband(event.venue, 78)
+    event.till.log.time_ms = bar.log.time_ms + 60_000
+    new.reissue(event.till.log, event.guest, 20_000)
+    bar.order(event.guest, BEER)
+    cloned.issue(event.till.log, 5000)
+    for band in (new, cloned):
+        band.sell(dead.log, 1000)
+        band.sell(bar.log, 100)
+    copy(cloned).sell(event.till.log, 200)
+    cloned.sell(bar.log, 300)
+    (event.home / "manager" / REPLICA_FILE).unlink()
+    store_logs(event.home / "manager", *(log for log in event.logs if log not in dead.logs))
+    with running_office(event.home) as browser:
+        preview = browser.submit(browser.get(f"/cases/show?case={event.guest.card.hex()}"), "/cases/charge")
+        assert "from EUR 189.00 to EUR 182.50" in preview.text
+        browser.confirm(preview)
+        page = browser.get(f"/cases/show?case={cloned.card.hex()}")
+        keep = command_json(event, "cases", "show", cloned.card.hex())["cases"][0]["branches"][0]["name"]
+        preview = browser.submit(page, "/cases/resolve", decision="credit", keep=keep)
+        assert "Guest: balance 34.00 36.00" in preview.text
+        assert "moves its EUR 36.00" in browser.confirm(preview).text
+    shown = [command_json(event, "cases", "history", band.card.hex())["balance_minor"] for band in (new, cloned)]
+    assert shown == [18_250, 3600]
+    tapmesh("settlement", "takings", event.home / "manager", "--wristbands", file := tmp_path / "balances.csv")
+    rows = csv.DictReader(file.read_text("utf-8-sig").splitlines())
+    assert [(row["left"], row["unposted"]) for row in rows] == [("182.50", "-10.00"), ("36.00", "-10.00")]

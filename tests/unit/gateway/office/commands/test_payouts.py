@@ -7,6 +7,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+import trio
 from click.testing import CliRunner
 
 from gateway.office.commands import payouts as cli
@@ -15,8 +16,11 @@ from mesh.cli import main
 from mesh.core.kinds import Kind, Role
 from mesh.entries.bank_payout import ReversalReason
 from mesh.entries.night_mark import SignOff, SignOffType
+from mesh.office.cases import record_charge
 from mesh.office.payouts.directory import DirectoryOffice, LedgerOrigin
 from mesh.office.registry_recovery import confirm_moved
+from mesh.shell.service.night import open_holdings
+from mesh.views.night.assemble import night_report
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, GuestEvent, create_office, serving
@@ -154,6 +158,27 @@ def test_a_run_leaves_out_what_was_spent_before_a_replacement(desk):
     plan = desk.json("run")
     (held,) = plan["held_back"]
     assert (plan["total_minor"], held["amount_minor"], held["reasons"]) == (42_00, 15_00, ["undecided_charge"])
+
+
+def test_a_run_and_the_night_report_name_a_charge_for_a_voided_purchase(desk):
+    event, old, between = desk.event, desk.event.issue(2, 20_00), Wristband(desk.event.venue, 3)
+    event.till.time_ms = event.bar.time_ms + 60_000
+    between.reissue(event.till, old, 20_00)
+    event.band.reissue(event.till, between, 20_00)
+    sale = old.sell(event.bar, 15_00)
+    desk.receive_logs()
+    desk.import_rows(f"A Guest,{IBAN}")
+    trio.run(record_charge, desk.venue, old.card.hex(), None)
+    old.void(late := event.open(event.bar.device), sale)
+    store_logs(desk.venue / "manager", late)
+    assert [(one["amount_minor"], one["reasons"]) for one in desk.json("run")["held_back"]] == [
+        (15_00, ["overcharged"])
+    ]
+    with open_holdings(desk.venue / "manager") as holdings:
+        assert any("EUR 15.00 too much" in one.text for one in night_report(holdings, 0).problems)
+    trio.run(record_charge, desk.venue, old.card.hex(), None)
+    plan = desk.json("run")
+    assert (plan["total_minor"], plan["held_back"]) == (57_00, [])
 
 
 def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk):

@@ -22,6 +22,7 @@ from mesh.views.night.assemble import night_report
 from mesh.views.night.wristbands import TapReader
 from mesh.views.wristbands.gap_search import find_gaps
 from tests.support.devices.replicas import store_logs
+from tests.support.histories.adjustments import settle
 from tests.support.night.closing import tapmesh
 from tests.support.settlement.trader_event import BEER, FRIES, Stall, TraderEvent
 
@@ -241,3 +242,20 @@ def test_credited_top_up_is_deducted_once_from_the_trader_who_has_the_cash(tmp_p
     assert "A manager signed 1 adjustment" in event.verify(event.issue()["Ben"]["evidence"])
     credit_top_up(event, bar, 2500, count=0, number=2)
     assert event.due() == {"Anna": 0, "Ben": -2500}
+
+
+@pytest.mark.parametrize("accepted_minor", [0, 2000])
+def test_credited_top_up_in_a_forked_log_is_deducted_once(tmp_path, accepted_minor):
+    event = TraderEvent(tmp_path, "A")
+    (bar,), guest = event.bars, event.guest
+    event.run("assign", "Anna", "Bar A")
+    event.logs.append(fork := bar.log.fork())
+    top_up = guest.top_up(bar.log, 2000)
+    guest.sell(fork, 500)
+    credit_top_up(event, bar, 2000)
+    assert event.due() == {"Anna": 500 - 2000}
+    settle(event.office, top_up, wristband_minor=accepted_minor)
+    assert event.due() == {"Anna": 500 - 2000}
+    credit_top_up(event, bar, 2000, count=2, number=2)
+    assert event.due() == {"Anna": 500 - 4000}
+    event.verify(event.issue()["Anna"]["evidence"])

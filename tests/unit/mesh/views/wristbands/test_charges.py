@@ -130,6 +130,27 @@ def test_voided_and_untrusted_purchases_go_back_to_the_guest():
     assert scene.balances() == [0, 15000, 0] and not scene.needs_decision()
 
 
+@pytest.mark.parametrize("found_minor", [0, 4500, 6000])
+def test_a_finders_purchase_does_not_hide_a_void(found_minor):
+    scene = Scene()
+    scene.charge()
+    scene.old.void(scene.bar_a, scene.sales[0])
+    scene.old.sell(scene.bar_b, found_minor)
+    assert scene.needs_decision() and scene.case().resolution is None
+    scene.charge()
+    assert (scene.offer(), scene.case().resolution) == ((6000, 0), "charged")
+    scene.charge(9000 + found_minor)
+    assert not scene.needs_decision(), "a manager may decide that the later purchase was the guest's"
+
+
+def test_a_void_that_a_till_has_moved_to_the_guest_is_not_refunded_again():
+    scene = Scene()
+    scene.charge()
+    scene.old.void(scene.bar_a, scene.sales[0])
+    scene.other.reissue(scene.till, scene.old, 4500)
+    assert not scene.needs_decision()
+
+
 @pytest.mark.parametrize("moved_minor", [15000, 1500])
 def test_a_charge_follows_a_further_reissue(moved_minor):
     scene = Scene()
