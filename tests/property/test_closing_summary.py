@@ -12,7 +12,7 @@ from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.summary import closing_summary, replica_summary
-from gateway.settlement.reports.takings_report import wristband_rows
+from gateway.settlement.reports.takings_report import stored_balances, wristband_rows
 from mesh.core.kinds import Kind
 from mesh.views.night.assemble import night_report
 from mesh.views.night.scope import WHOLE_EVENT
@@ -37,7 +37,7 @@ def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, tmp_path
         report = ledger_report(ledger)
     with ledgers.open(tmp_path, VENUE.root) as ledger:
         summary = closing_summary(ledger)
-        _, *rows = wristband_rows(ledger.reports.wristband_balances(), summary.currency)
+        _, *rows = wristband_rows(ledger.reports.wristband_balances(), {}, ledger.document())
         ledger.book_anew()
         assert ledger_report(ledger) == report
     assert not verify_ledger(tmp_path, VENUE.root).differences
@@ -107,5 +107,9 @@ def test_the_ledger_and_a_replica_have_the_same_summary(sqlite_ledgers, seed):
         takings.add_adjustments(place_adjustments((one.body for one in views.cards.adjustments()), views), None)
         report, wristbands = night_report(holdings, 0), examine_wristbands(holdings, TapReader(holdings))
         summary = replica_summary(holdings, ledger.document(), report, wristbands, takings)
+        balances = ledger.reports.wristband_balances(), ledger.reports.unposted_changes()
+        assert stored_balances(holdings) == balances
+        _, *rows = wristband_rows(*balances, ledger.document())
+    assert sum(summary.currency.parse(row[1]) for row in rows) == expected.owed_to_guests_minor
     assert summary == replace(expected, owed_wristbands=0, paid_before_reissue_minor=0)
     assert (expected.difference_minor, expected.owed_to_guests_minor) == (0, report.owed_to_guests_minor)
