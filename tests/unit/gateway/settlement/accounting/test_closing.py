@@ -269,13 +269,15 @@ def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(nig
     assert sum_takings(hours.hours.values()).owed_minor == report["sales_minor"]
 
 
-def test_takings_go_into_a_spreadsheet_as_text_and_amounts():
+def test_takings_go_into_a_spreadsheet_as_text_and_amounts(night):
+    night.configure(ConfiguredLimits())
+    night.settle()
     bar = Venue().device("=HYPERLINK(1)", Role.READER).certificate
     report = TakingsReport({bar.serial: bar})
     report.hours[bar.serial, 0].sold_minor = 650
-    euros, table = Currency("EUR", 2), [*takings_rows(report, Currency("EUR", 2), str)]
+    config, table = night.ledger.document(), [*takings_rows(report, Currency("EUR", 2), str)]
     assert table[1] == ["'=HYPERLINK(1)", "0", 0, "6.50", "0.00", "6.50", "0.00", "0.00", *["0.00"] * 8]
-    assert [*wristband_rows({bytes(8): 1350}, euros)][1] == (wristband_number(bytes(8)), "13.50", "0.00")
+    assert [*wristband_rows({bytes(8): 1350}, {}, config)][1] == [wristband_number(bytes(8)), "13.50", "0.00"]
 
 
 def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night):
