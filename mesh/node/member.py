@@ -54,7 +54,7 @@ class IndexHost(Host):
             runtime=SYSTEM_RUNTIME,
         )
         self.on_notice = _log_notice
-        self.calls = Calls(identity.certificate.name)
+        self.calls, self.appender = Calls(identity.certificate.name), Appender(self)
         self._synced_links: set[int] = set()
 
     @property
@@ -102,8 +102,8 @@ class Node:
     Use it from the trio thread. Once its block has ended, its methods raise `trio.ClosedResourceError`.
     """
 
-    def __init__(self, host: IndexHost, appender: Appender, port: int) -> None:
-        self._host, self._appender, self._port = host, appender, port
+    def __init__(self, host: IndexHost, port: int) -> None:
+        self._host, self._port = host, port
         self._waiting = trio.lowlevel.ParkingLot()
         host.index.on_change = self._wake_followers
 
@@ -152,7 +152,7 @@ class Node:
         for body in bodies:
             _check_entry(kind, body)
         with self._host.calls.track():
-            return await self._appender.append(int(kind), bodies)
+            return await self._host.appender.append(int(kind), bodies)
 
     def read(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
         """Iterate over the events after `cursor`, and stop when none is left.
@@ -305,10 +305,9 @@ async def open_node(
         )
         async with opened as running, trio.open_nursery() as nursery:
             try:
-                appender = Appender(running)
-                nursery.start_soon(appender.run)
+                nursery.start_soon(running.appender.run)
                 network = Network(running, settings, partial(_LOGGER.warning, "%s"), on_unreachable=_log_unreachable)
-                yield Node(running, appender, await nursery.start(network.run))
+                yield Node(running, await nursery.start(network.run))
             except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
                 failure = error  # Raised below, where no nursery wraps it in a group.
             finally:
