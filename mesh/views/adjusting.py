@@ -37,6 +37,8 @@ class Doubt(StrEnum):
     UNTRUSTED = "untrusted"
     UNKNOWN_WRITER = "unknown_writer"
     UNKNOWN_AMOUNT = "unknown_amount"
+    UNKNOWN_NIGHT = "unknown_night"
+    """The bar changed hands in the nights in question. This needs a night, not a verdict."""
     UNFINISHED = "unfinished"
 
 
@@ -56,12 +58,19 @@ class UnpostedTaps:
     doubt: Doubt | None
     purchases_minor: int
     """The net change of the balance that counts under `Verdict.SALES_ONLY`."""
+    last_night: int = 0
+    """For a gap, the latest night in which it can have been made."""
+
+    @property
+    def nights(self) -> range:
+        """The nights that are possible. The draft has the first."""
+        return range(self.draft.night, max(self.draft.night, self.last_night) + 1)
 
     def decide(self, verdict: Verdict | None) -> ManagerAdjustment | None:
         """Return the adjustment to sign, if any. The verdict applies only in doubt."""
         if self.doubt is None:
             return self.draft
-        return None if verdict is None else self.under(verdict)
+        return None if verdict is None or self.doubt in {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT} else self.under(verdict)
 
     def under(self, verdict: Verdict) -> ManagerAdjustment:
         if verdict is Verdict.ACCEPT:
@@ -130,7 +139,7 @@ class TapSearch:
             if is_wanted and not (gap.is_cancelled or gap.is_untrusted):
                 for found in self._of_gap(_without_credit(gap) if is_sync else gap, credit_minor):
                     credit_minor -= max(0, found.draft.top_ups_minor)
-                    yield replace(found, draft=superseding(account, found.draft))
+                    yield replace(found, draft=superseding(account, found.draft), last_night=self._last_night(gap))
             shortfall_minor = 0 if is_sync else shortfall_minor
         for txn in suspense_transactions(account, set(filter(cards.is_aborted, account.uncounted))):
             if with_posted or txn.written not in posted:
@@ -220,10 +229,13 @@ class TapSearch:
             for txn, written in self._views.cards.taps(gap.card)
             if txn.operation != MOVED_AWAY
         )
-        last = self._index.newest if gap.witness.tap is None else self._night_of(gap.witness.tap)
+        last = self._last_night(gap)
         first = min(last, max((night for seq, night in taps if seq < gap.extent.first_seq), default=1))
         parts = ((one.number, one.part_of(device.serial)) for one in self._nights[first - 1 : last] if device)
         return next((night for night, part in parts if part and not part.close and part.current_night <= night), last)
+
+    def _last_night(self, gap: HistoryGap) -> int:
+        return self._index.newest if gap.witness.tap is None else self._night_of(gap.witness.tap)
 
     def _night_of(self, txn: Transaction) -> int:
         return self._index.night_of(self._log_ids[txn.log], txn.seq)

@@ -85,7 +85,7 @@ def adjust_command() -> None:
 @click.option("--decide", type=click.Choice([one.value for one in Verdict]), help="What to do with taps in doubt.")
 @click.option("--wristband", metavar="NUMBER", help="Only this wristband. --decide then also revises posted taps.")
 @click.option("--bar", metavar="NAME", help="The device that made the taps in doubt [default: the last writer].")
-@click.option("--night", type=click.IntRange(1), help="The night of the taps [default: the device's first open one].")
+@click.option("--night", type=click.IntRange(1), help="The night of taps that could belong to several.")
 @_NOTE
 @_signing_options
 def missing_taps(

@@ -20,7 +20,7 @@ from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan
 from mesh.office.payouts.procedure import Export
 from mesh.office.payouts.runs import Run, short_id, total_minor
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
-from mesh.remedies import BackUp, CancelRun, ListCases, ListClaims, SettleMissingTaps, advise, option
+from mesh.remedies import BackUp, CancelRun, ListCases, ListClaims, SettleMissingTaps, ShowNight, advise, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.payable import Hold
 from mesh.views.wristbands.number import wristband_number
@@ -64,7 +64,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
         "or 'choose' a claim that you know is the guest's."
     ),
-    ClaimHold.UNDECIDED_CHARGE: _CASES,
+    ClaimHold.UNDECIDED_CHARGE: advise("Decide what to charge. To find that wristband, ", ShowNight(), "."),
     ClaimHold.OVERCHARGED: "Repeat the charge for the wristband that the night report names. The next run refunds it.",
     ClaimHold.UNFINISHED_TOP_UP: advise("To accept or reject the top-up, ", SettleMissingTaps(), "."),
     ClaimHold.NAME_NOT_LATIN: "Ask the guest how the bank spells the name, and import a new claim.",

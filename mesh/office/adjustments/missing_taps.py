@@ -14,6 +14,7 @@ from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
+from mesh.office.traders.gap_nights import assign_nights
 from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise
 from mesh.shell.devices.device import Device
 from mesh.views.adjusting import Doubt, TapSearch, Verdict
@@ -28,6 +29,12 @@ _MAY_BE_REPLACEMENTS: Final = advise(
     "balance to that till, ",
     CorrectAmount(),
     ".",
+)
+_ONLY_UNPOSTED: Final = (
+    "Taps that are already posted stay where they are. To move one, give its wristband and a decision."
+)
+_BAR_IS_PROVEN: Final = advise(
+    "Taps whose device is proven stay with that device. To pay another bar, ", CorrectAmount(), "."
 )
 
 
@@ -50,20 +57,25 @@ def plan_missing_taps(
     cards = [find_wristband(wristband, views.cards.known_cards() | unfinished)] if wristband else None
     is_revision = cards is not None and verdict is not None
     drafts, undecided = [], []
-    for found in TapSearch(views, entry_reader(holdings), devices, bar).find(cards, with_posted=is_revision):
+    taps = TapSearch(views, entry_reader(holdings), devices, bar).find(cards, with_posted=is_revision)
+    for found in assign_nights(holdings, taps, night, is_forced=cards is not None):
         if serials and found.device is not None and found.device.serial not in serials:
             continue
-        if verdict is not None and is_revision:
+        if verdict is not None and is_revision and found.doubt is not Doubt.UNKNOWN_NIGHT:
             drafts.append(found.under(verdict))
-        elif found.doubt is not Doubt.IN_SERVICE and (draft := found.decide(verdict)):
+        elif draft := found.decide(verdict):
             drafts.append(draft)
         else:
             undecided.append(found)
     if night is not None:
         select_night(find_nights(views), night)
-    has_issues = any(one.gap and one.gap.first_seq == 1 and one.top_ups_minor > 0 for one in drafts)
-    noted = (replace(draft, note=note, night=night or draft.night) for draft in drafts)
-    return make_plan(views, noted, undecided, [_MAY_BE_REPLACEMENTS] if has_issues else [])
+    applies = {
+        _MAY_BE_REPLACEMENTS: any(one.gap and one.gap.first_seq == 1 and one.top_ups_minor > 0 for one in drafts),
+        _ONLY_UNPOSTED: bool(night or bar) and not is_revision,
+        _BAR_IS_PROVEN: bar is not None and any(one.serial not in {None, bar.serial} for one in drafts),
+    }
+    notes = [text for text, is_true in applies.items() if is_true]
+    return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided, notes)
 
 
 def sign_off_and_post(

@@ -20,6 +20,7 @@ from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.office.payouts.sepa_text import has_sepa_spelling
+from mesh.office.traders.gap_nights import assign_nights
 from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
 from mesh.views.adjusting import Doubt, TapSearch
 from mesh.views.config.document import VenueConfig
@@ -145,7 +146,7 @@ def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind
     logs = (log for log, one in holdings.geneses.items() if one.certificate == manager and one.lane is Lane.CONTROL)
     if views.money_rules() < RULES_ADJUSTMENTS or (log_id := next(logs, None)) is None:
         return []
-    found = TapSearch(views, entry_reader(holdings)).find(cards)
+    found = assign_nights(holdings, TapSearch(views, entry_reader(holdings)).find(cards))
     entries = [(Kind.MANAGER_ADJUSTMENT, one.draft.encode()) for one in found if one.doubt is None]
     for kind, body in entries:
         views.cards.fold_decision(log_id, 0, hashlib.sha256(body).digest(), manager.roles, body, kind)

@@ -33,6 +33,7 @@ def test_purchases_from_before_a_replacement_are_charged(tmp_path):
     store_logs(event.home / "manager", *event.logs)
     with running_office(event.home) as browser:
         assert "may have received EUR 6.50 twice" in browser.get("/").text
+        assert "EUR 6.50 twice. Decide what to charge" in browser.get("/cases").text
         page = browser.get(f"/cases/show?case={number}")
         assert re.search(r"Bar A EUR 6\.50 Guest .* Replaced by .* Bar A EUR 4\.35 Venue", page.text)
         assert "At most EUR 10.85" in browser.submit(page, "/cases/charge", amount="11").text

@@ -90,6 +90,25 @@ def test_write_off_pays_the_trader_once_even_if_the_reader_is_found(event, mac_k
     assert event.books() == (219_00, 0, 30_00)
 
 
+@pytest.mark.full
+def test_taps_that_could_be_either_traders_wait_for_a_night(event):
+    event.run("assign", "Crepes", "Bar A", "--from-night", 2)
+    event.sell_unseen(7_00)
+    for bar in (event.till, *event.bars):
+        bar.next_night()
+    event.sell_unseen(30_00)
+    assert "A bar changed hands" in event.command("night", "write-off", "Bar A")
+    for options in ((), ("--wristband", event.number)):
+        event.command("adjust", "missing-taps", "--decide=accept", *options)
+    assert event.due() == {"Tacos": 7_00, "Crepes": 0}
+    event.command("adjust", "missing-taps", "--night=2")
+    assert "Nothing was signed" in event.command(
+        "adjust", "missing-taps", "--decide=accept", "--wristband", event.number
+    )
+    assert "already posted stay" in event.command("adjust", "missing-taps", "--night=1")
+    assert event.due() == {"Tacos": 7_00, "Crepes": 30_00}
+
+
 def test_two_offices_post_one_gap_once(event, tmp_path):
     event.sell_unseen(30_00)
     for home in (shutil.copytree(event.home, tmp_path / "copy"), event.home):
