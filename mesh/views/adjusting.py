@@ -25,6 +25,7 @@ from mesh.views.unfinished_top_ups import UnfinishedTopUp, unfinished_top_ups
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.adjustments import superseding
 from mesh.views.wristbands.gap_search import HistoryGap, search_history
+from mesh.views.wristbands.gap_split import CountAs, GapSplit, split_gap
 from mesh.views.wristbands.losses import suspense_transactions
 from mesh.views.wristbands.overview import scan_wristbands
 from mesh.views.wristbands.statement import direct_amounts
@@ -37,6 +38,7 @@ class Doubt(StrEnum):
     UNTRUSTED = "untrusted"
     UNKNOWN_WRITER = "unknown_writer"
     UNKNOWN_AMOUNT = "unknown_amount"
+    UNKNOWN_OPERATION = "unknown_operation"
     UNKNOWN_NIGHT = "unknown_night"
     """The bar changed hands in the nights in question. This needs a night, not a verdict."""
     UNFINISHED = "unfinished"
@@ -60,6 +62,9 @@ class UnpostedTaps:
     """The net change of the balance that counts under `Verdict.SALES_ONLY`."""
     last_night: int = 0
     """For a gap, the latest night in which it can have been made."""
+    is_estimate: bool = False
+    """True if even the change of the balance is uncertain, whichever doubt is named."""
+    is_split_guessed: bool = False
 
     @property
     def nights(self) -> range:
@@ -90,6 +95,7 @@ class TapSearch:
     Args:
         given_up: Devices to treat as written off, besides those that are.
         bar: The device to which the manager attributes the gaps whose writer is in doubt.
+        count_as: The manager's choice for amounts whose operation is in doubt.
     """
 
     def __init__(
@@ -98,7 +104,9 @@ class TapSearch:
         read_entry: ReadEntry,
         given_up: Collection[DeviceCertificate] = (),
         bar: DeviceCertificate | None = None,
+        count_as: CountAs | None = None,
     ) -> None:
+        self._count_as = count_as
         self._views, self._source, self._bar = views, wristband_source(views, read_entry), bar
         self._nights, self._log_ids = find_nights(views), views.cards.log_ids()
         self._index = NightIndex(self._nights)
@@ -109,6 +117,10 @@ class TapSearch:
         gone = {*self._named, *revoked, *(one.serial for one in sign_offs if one.type is not SignOffType.WRITTEN_OFF)}
         self._given_up = gone | {one.serial for one in sign_offs}
         self._lost_keys = {one.log_key for one in self._devices.values() if one.serial in gone and one.roles & SELLING}
+        unclosed = {part.device.serial for night in self._nights for part in night.devices if not part.close}
+        self._may_lack_top_ups = any(
+            Role.TILL in one.roles and (one.serial in gone or one.serial in unclosed) for one in self._devices.values()
+        )
         self._is_mac_key_stolen = any(
             may_have_mac_key(self._devices.get(serial), views.venue.document())
             for serial in filter(views.returns.is_missing, revoked)
@@ -139,7 +151,7 @@ class TapSearch:
             if is_wanted and not (gap.is_cancelled or gap.is_untrusted):
                 for found in self._of_gap(_without_credit(gap) if is_sync else gap, credit_minor):
                     credit_minor -= max(0, found.draft.top_ups_minor)
-                    yield replace(found, draft=superseding(account, found.draft), last_night=self._last_night(gap))
+                    yield replace(found, draft=superseding(account, found.draft))
             shortfall_minor = 0 if is_sync else shortfall_minor
         for txn in suspense_transactions(account, set(filter(cards.is_aborted, account.uncounted))):
             if with_posted or txn.written not in posted:
@@ -152,8 +164,29 @@ class TapSearch:
         device = max(writers, key=lambda one: (one.serial in self._named, one.serial in self._given_up), default=None)
         if doubt is not None and self._bar is not None:
             device = self._bar
+        split = self._split(gap, device, credit_minor)
+        for found in self._drafts(gap, device, doubt, split):
+            yield replace(
+                found, last_night=self._last_night(gap), is_estimate=_is_estimate(gap), is_split_guessed=split.is_guess
+            )
+
+    def _split(self, gap: HistoryGap, device: DeviceCertificate | None, credit_minor: int) -> GapSplit:
+        sales = (txn for txn in self._views.cards.account(gap.card).counted if txn.operation == Operation.SALE)
+        own = (txn for txn in sales if device and self._views.trust.author(self._log_ids[txn.log]) == device.serial)
+        return split_gap(
+            gap,
+            SELLING if device is None else device.roles,
+            self._other_roles(gap),
+            voidable_minor={txn.amount_minor for txn in own},
+            credited_minor=credit_minor,
+            count_as=self._count_as,
+        )
+
+    def _drafts(
+        self, gap: HistoryGap, device: DeviceCertificate | None, doubt: Doubt | None, split: GapSplit
+    ) -> Iterator[UnpostedTaps]:
         roles, aborting = SELLING if device is None else device.roles, self._views.cards.aborting_keys(gap.record.hash)
-        sales_minor, top_ups_minor = _split(gap, roles | self._other_roles(gap), credit_minor)
+        sales_minor, top_ups_minor, is_guess = split
         if self._is_all_cancelled(gap):
             yield UnpostedTaps(self._draft(gap, None, 0, 0), None, None, 0)
         elif gap.writes == 1 and any(writer.log_key in aborting for writer in gap.witness.writers):
@@ -163,6 +196,7 @@ class TapSearch:
                 draft = self._draft(gap, device, *amounts) if role in roles else self._draft_other(gap, role, *amounts)
                 yield UnpostedTaps(draft, device, doubt or Doubt.UNKNOWN_WRITER, -draft.sales_minor)
         else:
+            doubt = doubt or (Doubt.UNKNOWN_OPERATION if is_guess else None)
             draft = self._draft(gap, device, sales_minor, top_ups_minor)
             yield UnpostedTaps(draft, device, doubt, min(0, max(gap.change_minor, -sales_minor)))
             if any(one.body.subject == _second_subject(gap) for one in self._views.cards.account(gap.card).adjustments):
@@ -191,11 +225,14 @@ class TapSearch:
         return replace(draft, subject=_second_subject(gap))
 
     def _other_roles(self, gap: HistoryGap) -> set[Role]:
-        """Return the roles that a gap's earlier writes need. Credits within its spending may be a reader's voids."""
+        """Return the roles of the devices that may have made a gap's earlier writes."""
         if gap.writes == 1 or self._bar is not None:
             return set()
         has_lost_reader = any(Role.READER in device.roles for device in self._lost_devices())
-        applies = {Role.TILL: gap.change_minor > 0, Role.READER: has_lost_reader and gap.record.balance > 0}
+        applies = {
+            Role.TILL: gap.change_minor > 0 or self._may_lack_top_ups,
+            Role.READER: has_lost_reader and gap.record.balance > 0,
+        }
         return {role for role, is_true in applies.items() if is_true}
 
     def _is_all_cancelled(self, gap: HistoryGap) -> bool:
@@ -215,7 +252,7 @@ class TapSearch:
         applies = {
             Doubt.IN_SERVICE: bool(witness.writers) and self._given_up.isdisjoint(one.serial for one in writers),
             Doubt.STOLEN_KEY: is_stolen or not gap.is_corroborated or (self._is_mac_key_stolen and not is_signed),
-            Doubt.UNKNOWN_AMOUNT: gap.is_aborted or not gap.is_change_exact,
+            Doubt.UNKNOWN_AMOUNT: _is_estimate(gap),
             Doubt.UNKNOWN_WRITER: (
                 len(keys) != 1 or witness.proof is WriterProof.NONE or (gap.writes > 1 and bool(self._lost_keys - keys))
             ),
@@ -269,17 +306,8 @@ class TapSearch:
         return UnpostedTaps(superseding(account, draft), device, Doubt.UNTRUSTED, purchases_minor)
 
 
-def _split(gap: HistoryGap, roles: Collection[Role], credit_minor: int) -> tuple[int, int]:
-    """Divide a gap into sales and top-ups. `credit_minor` is what a manager has credited for lost top-ups."""
-    change_minor = gap.change_minor
-    if Role.TILL not in roles:
-        return -change_minor, 0
-    if Role.READER not in roles or gap.record.balance == 0:  # A payout empties the wristband.
-        return 0, change_minor
-    top_ups_minor = gap.amounts.credited_minor
-    if top_ups_minor is None:
-        top_ups_minor = max(0, change_minor, credit_minor if gap.writes > 1 else 0)
-    return top_ups_minor - change_minor, top_ups_minor
+def _is_estimate(gap: HistoryGap) -> bool:
+    return gap.is_aborted or not gap.is_change_exact
 
 
 def _second_subject(gap: HistoryGap) -> bytes:

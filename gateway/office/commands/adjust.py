@@ -25,6 +25,7 @@ from mesh.office.revoke import resolve_devices
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.views.adjusting import Verdict
 from mesh.views.night.holdings import Holdings
+from mesh.views.wristbands.gap_split import CountAs
 
 _NOTE: Final = click.option("--note", default="", help="The reason. Every device stores it, so name no guest.")
 _PARTIES: Final = "venue, wristband:NUMBER, bar:NAME, till:NAME or trader:NAME [default: venue]."
@@ -86,6 +87,11 @@ def adjust_command() -> None:
 @click.option("--wristband", metavar="NUMBER", help="Only this wristband. --decide then also revises posted taps.")
 @click.option("--bar", metavar="NAME", help="The device that made the taps in doubt [default: the last writer].")
 @click.option("--night", type=click.IntRange(1), help="The night of taps that could belong to several.")
+@click.option(
+    "--count-as",
+    type=click.Choice([one.value for one in CountAs]),
+    help="Count ambiguous amounts as sales and voids, or as top-ups and cash payouts.",
+)
 @_NOTE
 @_signing_options
 def missing_taps(
@@ -94,6 +100,7 @@ def missing_taps(
     wristband: str | None,
     bar: str | None,
     night: int | None,
+    count_as: str | None,
     note: str,
     **options: Any,
 ) -> None:
@@ -104,11 +111,12 @@ def missing_taps(
     adjustment lapses when the real entry arrives.
     """
     venue, verdict = options["venue"], None if decide is None else Verdict(decide)
+    choice = None if count_as is None else CountAs(count_as)
 
     def draft(holdings: Holdings) -> AdjustmentPlan:
         resolve = partial(resolve_devices, open_authority(venue / AUTHORITY_DIRECTORY), venue)
         return plan_missing_taps(
-            holdings, resolve(names), verdict, wristband, resolve([bar])[-1] if bar else None, note, night
+            holdings, resolve(names), verdict, wristband, resolve([bar])[-1] if bar else None, note, night, choice
         )
 
     _sign(draft, **options)

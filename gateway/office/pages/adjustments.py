@@ -16,6 +16,7 @@ from mesh.office.adjustments.plan import AdjustmentPlan, Draft, adjust, list_adj
 from mesh.office.traders.drafts import find_registers
 from mesh.views.adjusting import Verdict
 from mesh.views.night.holdings import Holdings
+from mesh.views.wristbands.gap_split import CountAs
 
 routes = Routes()
 
@@ -55,12 +56,19 @@ def _sign(form: Submission, draft: Draft) -> Done:
 @routes.action("/adjustments/missing-taps", "Searching for missing taps")
 def missing_taps(form: Submission) -> Done:
     verdict = next((one for one in Verdict if one == form.text("decide")), None)
+    count_as = next((one for one in CountAs if one == form.text("count_as")), None)
 
     def draft(holdings: Holdings) -> AdjustmentPlan:
         known = holdings.views.devices.all()
         devices, bars = (find_registers(known, [*filter(None, form.all(name))]) for name in ("device", "bar"))
         return plan_missing_taps(
-            holdings, devices, verdict, form.text("wristband"), bars[-1] if bars else None, night=_night(form)
+            holdings,
+            devices,
+            verdict,
+            form.text("wristband"),
+            bars[-1] if bars else None,
+            night=_night(form),
+            count_as=count_as,
         )
 
     return _sign(form, draft)

@@ -31,6 +31,7 @@ _DOUBTS: Final = {
     Doubt.UNTRUSTED: "Signed after a cutoff or a fork",
     Doubt.UNKNOWN_WRITER: "Another device could have made them",
     Doubt.UNKNOWN_AMOUNT: "The amount is an estimate",
+    Doubt.UNKNOWN_OPERATION: "They could be sales or cash",
     Doubt.UNKNOWN_NIGHT: "The night, and so the trader, is unknown",
     Doubt.UNFINISHED: "Interrupted top-up: accept if it was paid",
 }
@@ -90,7 +91,7 @@ def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
         choice = option(" with --night N, and --wristband NUMBER for one guest", " with a night")
         cause = "A bar changed hands, and the table shows only the earliest possible night. To say which it was, "
         yield advise(cause, SettleMissingTaps(), choice, ".")
-    if doubts - {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT}:
+    if doubts - {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT, Doubt.UNKNOWN_OPERATION}:
         choices = option(" with --decide accept, sales-only or reject", " with a decision")
         yield advise("For the taps in doubt, ", SettleMissingTaps(), choices, ".")
 

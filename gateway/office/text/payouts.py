@@ -47,7 +47,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
     Hold.MISSING_TAPS: advise(
         "Sync the missing reader. If it is lost for good, write it off and ",
         SettleMissingTaps(),
-        ". To pay what is certain first, ",
+        ". To pay first where the amount is certain, ",
         option("add --allow-missing-taps.", "tick 'Also pay wristbands whose taps have not all synced'."),
     ),
     Hold.RIVAL_PAYOUT: advise(
@@ -67,6 +67,9 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ClaimHold.UNDECIDED_CHARGE: advise("Decide what to charge. To find that wristband, ", ShowNight(), "."),
     ClaimHold.OVERCHARGED: "Repeat the charge for the wristband that the night report names. The next run refunds it.",
     ClaimHold.UNFINISHED_TOP_UP: advise("To accept or reject the top-up, ", SettleMissingTaps(), "."),
+    ClaimHold.EXPIRED: advise(
+        "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")
+    ),
     ClaimHold.NAME_NOT_LATIN: "Ask the guest how the bank spells the name, and import a new claim.",
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",
 }

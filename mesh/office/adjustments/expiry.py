@@ -20,6 +20,7 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.views.night.holdings import Holdings
 from mesh.views.payable import assess_payable
 from mesh.views.unfinished_top_ups import unfinished_top_ups
+from mesh.views.wristbands.adjustments import expired_minor
 from mesh.views.wristbands.number import find_wristband
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
@@ -50,7 +51,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
         payable = assess_payable(views, card, read_entry)
         kept_minor += payable.held_back_minor
         account = views.cards.account(card)
-        earlier_minor = sum(one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.EXPIRY)
+        earlier_minor = -expired_minor(account)
         if earlier_minor and account.balance_minor < 0:  # A late entry has spent part of it.
             drafts.append(expiry(card=card, wristband_minor=min(0, earlier_minor - account.balance_minor)))
         elif card in claimed or card in unfinished or payable.holds:
@@ -60,6 +61,10 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     kept = event_config(views).currency.format(kept_minor)
     note = f"{kept} stays owed, on wristbands that have a claim, an open case or missing taps."
     notes = [note] if kept_minor else []
+    if replaced_minor := sum(expired_minor(views.cards.account(one.card)) for one in drafts):
+        notes.append(
+            f"These amounts replace earlier expiries of {event_config(views).currency.format(replaced_minor)}."
+        )
     if unfinished:
         notes.append(advise("Wristbands with an interrupted top-up do not expire. First ", SettleMissingTaps(), "."))
     return make_plan(views, drafts, notes=notes)

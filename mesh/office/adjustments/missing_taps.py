@@ -15,15 +15,17 @@ from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
-from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise
+from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
 from mesh.shell.devices.device import Device
 from mesh.views.adjusting import Doubt, TapSearch, Verdict
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
 from mesh.views.night.scope import select_night
 from mesh.views.unfinished_top_ups import listed_top_ups
-from mesh.views.wristbands.number import find_wristband
+from mesh.views.wristbands.gap_split import CountAs
+from mesh.views.wristbands.number import find_wristband, wristband_number
 
+_NAMED_MAX: Final = 20
 _MAY_BE_REPLACEMENTS: Final = advise(
     "A new wristband's first top-up may really be a replacement. Ask the till's staff. To move the old wristband's "
     "balance to that till, ",
@@ -46,6 +48,7 @@ def plan_missing_taps(
     bar: DeviceCertificate | None = None,
     note: str = "",
     night: int | None = None,
+    count_as: CountAs | None = None,
 ) -> AdjustmentPlan:
     """Plan for the taps of some devices, or else of all that have been written off, retired or revoked.
 
@@ -56,11 +59,13 @@ def plan_missing_taps(
     unfinished = {one.tap.card for one in listed_top_ups(views).values()}
     cards = [find_wristband(wristband, views.cards.known_cards() | unfinished)] if wristband else None
     is_revision = cards is not None and verdict is not None
-    drafts, undecided = [], []
-    taps = TapSearch(views, entry_reader(holdings), devices, bar).find(cards, with_posted=is_revision)
+    drafts, undecided, guessed = [], [], set()
+    taps = TapSearch(views, entry_reader(holdings), devices, bar, count_as).find(cards, with_posted=is_revision)
     for found in assign_nights(holdings, taps, night, is_forced=cards is not None):
         if serials and found.device is not None and found.device.serial not in serials:
             continue
+        if found.is_split_guessed and found.doubt is not Doubt.IN_SERVICE:
+            guessed.add(found.draft.card)
         if verdict is not None and is_revision and found.doubt is not Doubt.UNKNOWN_NIGHT:
             drafts.append(found.under(verdict))
         elif draft := found.decide(verdict):
@@ -70,12 +75,23 @@ def plan_missing_taps(
     if night is not None:
         select_night(find_nights(views), night)
     applies = {
+        _guess_note(guessed): bool(guessed),
         _MAY_BE_REPLACEMENTS: any(one.gap and one.gap.first_seq == 1 and one.top_ups_minor > 0 for one in drafts),
-        _ONLY_UNPOSTED: bool(night or bar) and not is_revision,
+        _ONLY_UNPOSTED: bool(night or bar or count_as) and not is_revision,
         _BAR_IS_PROVEN: bar is not None and any(one.serial not in {None, bar.serial} for one in drafts),
     }
     notes = [text for text, is_true in applies.items() if is_true]
     return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided, notes)
+
+
+def _guess_note(cards: Collection[bytes]) -> str:
+    numbers = ", ".join(map(wristband_number, sorted(cards)[:_NAMED_MAX])) + ", ..." * (len(cards) > _NAMED_MAX)
+    return advise(
+        f"Sales and top-ups are a guess for {numbers}: a void looks like a top-up, and a sale of the whole balance "
+        "like a cash payout. This decides what traders are due, so check the cash drawers. To choose, ",
+        SettleMissingTaps(),
+        option(" with --count-as sales or cash.", " with a choice under 'Count ambiguous amounts as'."),
+    )
 
 
 def sign_off_and_post(

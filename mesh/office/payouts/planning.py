@@ -31,6 +31,7 @@ from mesh.views.night.holdings import Holdings, has_ledger
 from mesh.views.night.nights import find_nights
 from mesh.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
 from mesh.views.unfinished_top_ups import unfinished_top_ups
+from mesh.views.wristbands.adjustments import expired_minor
 from mesh.views.wristbands.replacements import overcharged_minor
 
 _NAMES_SHOWN_MAX: Final = 10
@@ -45,6 +46,7 @@ class ClaimHold(StrEnum):
     UNDECIDED_CHARGE = "undecided_charge"
     OVERCHARGED = "overcharged"
     UNFINISHED_TOP_UP = "unfinished_top_up"
+    EXPIRED = "expired"
     NAME_NOT_LATIN = "name_not_latin"
     WITHDRAWN = "claim_ended"
     """Only for a signed payout."""
@@ -59,6 +61,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
     ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
     ClaimHold.UNFINISHED_TOP_UP: "a top-up was interrupted, and the guest may be owed this amount too",
+    ClaimHold.EXPIRED: "this amount expired before it was claimed",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
     ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
 }
@@ -121,6 +124,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
             ClaimHold.OVERCHARGED: 0 if payable.is_replaced else overcharged_minor(views.cards, wristband),
             ClaimHold.UNFINISHED_TOP_UP: unfinished[wristband],
+            ClaimHold.EXPIRED: expired_minor(views.cards.account(wristband)),
         }
         if reasons and (payable.amount_minor or not is_paid):
             held.append(HeldBack(wristband, payable.amount_minor, reasons))
@@ -137,7 +141,7 @@ def _estimated(holdings: Holdings, cards: Iterable[bytes]) -> set[bytes]:
     if holdings.views.money_rules() < RULES_ADJUSTMENTS:
         return set()
     found = TapSearch(holdings.views, entry_reader(holdings)).find(cards)
-    return {one.draft.card for one in found if one.doubt is Doubt.UNKNOWN_AMOUNT}
+    return {one.draft.card for one in found if one.is_estimate and one.doubt not in {None, Doubt.IN_SERVICE}}
 
 
 def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind, bytes]]:

@@ -104,6 +104,10 @@ def superseding(account: WristbandAccount, draft: ManagerAdjustment) -> ManagerA
     return replace(draft, number=max(numbers, default=0) + 1)
 
 
+def expired_minor(account: WristbandAccount) -> int:
+    return -sum(one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.EXPIRY)
+
+
 def settled_records(account: WristbandAccount) -> set[bytes]:
     """Return the records written by the untrusted taps that a manager has taken out of suspense."""
     return {one.body.subject for one in account.adjustments if one.body.reason is Reason.UNTRUSTED_TAP}

@@ -167,12 +167,45 @@ def test_dead_readers_void_is_no_top_up_at_a_dead_till(event):
     assert event.books() == (195_00, 0, 0)
 
 
+@pytest.mark.full
+def test_manager_tells_a_small_top_up_from_a_void(event):
+    reader = Stall(event, "Cart", event.venue.device("Cart", Role.READER))
+    event.run("assign", "Crepes", "Cart")
+    other = Wristband(event.venue, 2)
+    other.issue(event.till.log, 40_00)
+    sale = other.sell(reader.log, 30_00)
+    lost = LogWriter(reader.device, Lane.MONEY)
+    other.void(lost, sale, 30_00)
+    other.sell(lost, 3_00)
+    event.guest.top_up(event.dead.log, 20_00)
+    event.guest.sell(lost, 25_00)
+    for band in (event.guest, other):
+        band.sell(event.till.log, 100)
+    assert "--count-as" in event.command("night", "write-off", "Cart") and event.listed() == []
+    event.command("night", "write-off", "Bar A")
+    assert "are a guess" in event.command("adjust", "missing-taps", "--decide=accept")
+    event.command("adjust", "missing-taps", "--decide=accept", "--count-as=cash", "--wristband", event.number)
+    assert event.due() == {"Tacos": -20_00, "Crepes": 28_00}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("choice", "amounts"), [("sales", (200_00, 0)), ("cash", (0, -200_00))])
+def test_manager_tells_a_last_sale_from_a_cash_payout(event, choice, amounts):
+    event.guest.sell(event.dead.log, 200_00)
+    event.guest.top_up(event.till.log, 100)
+    assert "They could be sales or cash" in event.command("night", "write-off", "Bar A")
+    event.command("adjust", "missing-taps", "--count-as", choice)
+    assert [(one["sales_minor"], one["top_ups_minor"]) for one in event.listed()] == [amounts]
+
+
 def test_dead_tills_correction_of_the_chip_is_no_top_up(event):
     event.command("adjust", "correct", "10", f"--to=wristband:{event.number}", "--note=goodwill")
     event.guest.reissue(event.dead.log, event.guest, 10_00)
     event.sell_unseen(30_00)
     event.command("night", "write-off", "Bar A")
     event.claim()
+    assert "SEPA transfers" not in event.command("payouts", "run", "--allow-missing-taps")
+    event.revoke_bar_a()
     assert "SEPA transfers" not in event.command("payouts", "run", "--allow-missing-taps")
     event.command("adjust", "missing-taps", "--decide=accept")
     assert "SEPA transfers 1 EUR 179.00" in event.command("payouts", "run")
@@ -299,7 +332,10 @@ def test_only_unclaimed_balances_expire(event):
         event.venue, *((log, log.head_seq, 0) for log in (event.till.log, event.other.log))
     )
     event.command("night", "write-off", "Bar B")
-    event.command("adjust", "expire")
+    assert "replace earlier expiries of EUR 11.00" in event.command("adjust", "expire")
+    event.number = wristband_number(band.card)
+    event.claim()
+    assert f"adjust restore NUMBER'. {event.number} EUR 8.00" in event.command("payouts", "run")
     assert "restores EUR 8.00" in event.command("adjust", "restore")
     assert event.books() == (208_00, 0, 0)
 
