@@ -248,7 +248,7 @@ class _Events(AsyncIterator[Event]):
 
 def _check_entry(kind: object, body: object) -> None:
     if not isinstance(kind, int) or not isinstance(body, bytes):
-        raise TypeError(f"kind must be an int and body bytes, not {type(kind).__name__} and {type(body).__name__}")
+        raise TypeError(f"kind must be an int and each body bytes, not {type(kind).__name__} and {type(body).__name__}")
     if kind not in APPLICATION_KINDS:
         raise ValueError(f"kind must be from {APPLICATION_KINDS[0]} to {APPLICATION_KINDS[-1]}, not {kind}")
     if len(body) > ENTRY_BODY_BYTES_MAX:

@@ -162,7 +162,7 @@ class TapSearch:
         # A device that has aborted the last write still has its log, so another one made the earlier writes.
         writers = gap.witness.writers if not gap.is_aborted else self._lost_devices()
         device = max(writers, key=lambda one: (one.serial in self._named, one.serial in self._given_up), default=None)
-        if doubt is not None and self._bar is not None:
+        if doubt is not None and self._bar is not None and not self._extra_roles(gap):
             device = self._bar
         split = self._split(gap, device, credit_minor)
         for found in self._drafts(gap, device, doubt, split):
@@ -221,19 +221,26 @@ class TapSearch:
     def _draft_other(self, gap: HistoryGap, role: Role, sales_minor: int, top_ups_minor: int) -> ManagerAdjustment:
         """Draft the part of a gap that its last writer cannot have made. It covers only the earlier writes."""
         lost = {device.log_key: device for device in self._lost_devices() if role in device.roles}
-        draft = self._draft(gap, next(iter(lost.values())) if len(lost) == 1 else None, sales_minor, top_ups_minor)
+        only = next(iter(lost.values())) if len(lost) == 1 else None
+        draft = self._draft(gap, self._bar or only, sales_minor, top_ups_minor)
         return replace(draft, subject=_second_subject(gap))
 
     def _other_roles(self, gap: HistoryGap) -> set[Role]:
         """Return the roles of the devices that may have made a gap's earlier writes."""
         if gap.writes == 1 or self._bar is not None:
-            return set()
+            return self._extra_roles(gap)
         has_lost_reader = any(Role.READER in device.roles for device in self._lost_devices())
         applies = {
             Role.TILL: gap.change_minor > 0 or self._may_lack_top_ups,
             Role.READER: has_lost_reader and gap.record.balance > 0,
         }
         return {role for role, is_true in applies.items() if is_true}
+
+    def _extra_roles(self, gap: HistoryGap) -> set[Role]:
+        """Return the roles that the manager's bar adds to the last writer's. It then gets only their part."""
+        if self._bar is None or gap.writes == 1 or gap.is_aborted or not gap.witness.writers:
+            return set()
+        return set(self._bar.roles & SELLING).difference(*(writer.roles for writer in gap.witness.writers))
 
     def _is_all_cancelled(self, gap: HistoryGap) -> bool:
         """Return True if the gap is a run of aborted writes. Its record identifies only the last two of them."""

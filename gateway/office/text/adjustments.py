@@ -10,13 +10,13 @@ from mesh.core.text import format_count
 from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.office.adjustments.plan import AdjustmentPlan, adjustment_id
-from mesh.remedies import SettleMissingTaps, advise, option
+from mesh.remedies import CorrectAmount, SettleMissingTaps, advise, option
 from mesh.shell.system.output import Json
 from mesh.views.adjusting import Doubt
 from mesh.views.wristbands.number import wristband_number
 
 _ROWS_MAX: Final = 20
-_AMOUNTS: Final = ("Guests", "Sales", "Top-ups", "Trader")
+_AMOUNTS: Final = ("Guests", "Sales", "Top-ups less payouts", "Trader")
 REASON_LABELS: Final = {
     Reason.MISSING_TAPS: "Missing taps",
     Reason.UNTRUSTED_TAP: "Untrusted tap",
@@ -91,6 +91,7 @@ def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
         choice = option(" with --night N, and --wristband NUMBER for one guest", " with a night")
         cause = "A bar changed hands, and the table shows only the earliest possible night. To say which it was, "
         yield advise(cause, SettleMissingTaps(), choice, ".")
+        yield advise("If one guest paid both traders, choose either night, and then ", CorrectAmount(), ".")
     if doubts - {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT, Doubt.UNKNOWN_OPERATION}:
         choices = option(" with --decide accept, sales-only or reject", " with a decision")
         yield advise("For the taps in doubt, ", SettleMissingTaps(), choices, ".")

@@ -34,7 +34,7 @@ from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.other_hands import list_taps
 from mesh.views.wristbands.payouts import SignedPayout, paid_out_minor
 from mesh.views.wristbands.reimbursements import net_debit
-from mesh.views.wristbands.replacements import with_successors
+from mesh.views.wristbands.replacements import previous_wristbands, with_successors
 from mesh.views.wristbands.risk import SPENDING
 from mesh.views.wristbands.statement import AccountStatement, wristband_statement
 
@@ -53,6 +53,9 @@ def show_document(source: CaseSource, name: str) -> Fields:
     except NoSuchCase:
         card = match_cases(name, find_cases(source))[0].card  # Its error says where to look for cases.
     cases, replacement = find_cases(source, [card]), replacement_fields(source, card)
+    if not cases and replacement is None:  # Payout runs name the new wristband.
+        previous = previous_wristbands(source.wristband_source().cards, card).values()
+        replacement = next((replacement_fields(source, one.card) for _, one in previous if one.needs_decision), None)
     named = match_cases(name, cases) if cases or replacement is None else []
     return cases_document(source, named) | ({"replacement": replacement} if replacement else {})
 

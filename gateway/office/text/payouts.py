@@ -20,7 +20,7 @@ from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan
 from mesh.office.payouts.procedure import Export
 from mesh.office.payouts.runs import Run, short_id, total_minor
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
-from mesh.remedies import BackUp, CancelRun, ListCases, ListClaims, SettleMissingTaps, ShowNight, advise, option
+from mesh.remedies import BackUp, CancelRun, ListCases, ListClaims, SettleMissingTaps, advise, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.payable import Hold
 from mesh.views.wristbands.number import wristband_number
@@ -41,6 +41,7 @@ STATE_LABELS: Final = {
     PayoutState.IN_DOUBT: "in doubt",
 }
 _CASES: Final = advise("Resolve the case", ListCases().phrase("; see '{}'", ""), ".")
+_SEE_CHARGE: Final = advise(option("; see 'tapmesh cases show NUMBER'"), ListCases().offer("."))
 _REMEDIES: Final[dict[Reason, str]] = {
     Hold.BLOCKED: _CASES,
     Hold.DOUBLE_REISSUE: _CASES,
@@ -64,8 +65,8 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
         "or 'choose' a claim that you know is the guest's."
     ),
-    ClaimHold.UNDECIDED_CHARGE: advise("Decide what to charge. To find that wristband, ", ShowNight(), "."),
-    ClaimHold.OVERCHARGED: "Repeat the charge for the wristband that the night report names. The next run refunds it.",
+    ClaimHold.UNDECIDED_CHARGE: advise("Decide what to charge", _SEE_CHARGE),
+    ClaimHold.OVERCHARGED: advise("Repeat the charge", _SEE_CHARGE, " The next run refunds the excess."),
     ClaimHold.UNFINISHED_TOP_UP: advise("To accept or reject the top-up, ", SettleMissingTaps(), "."),
     ClaimHold.EXPIRED: advise(
         "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")

@@ -35,6 +35,11 @@ _MAY_BE_REPLACEMENTS: Final = advise(
 _ONLY_UNPOSTED: Final = (
     "Taps that are already posted stay where they are. To move one, give its wristband and a decision."
 )
+_REPLACES: Final = "This replaces your earlier decision about the wristband, including its bar and how amounts count."
+_NO_DEVICE: Final = advise(
+    "Amounts without a device count for the organiser. If a trader took them, name its device",
+    option(" with --bar.", " under 'The taps in doubt were made at'."),
+)
 _BAR_IS_PROVEN: Final = advise(
     "Taps whose device is proven stay with that device. To pay another bar, ", CorrectAmount(), "."
 )
@@ -78,7 +83,9 @@ def plan_missing_taps(
         _guess_note(guessed): bool(guessed),
         _MAY_BE_REPLACEMENTS: any(one.gap and one.gap.first_seq == 1 and one.top_ups_minor > 0 for one in drafts),
         _ONLY_UNPOSTED: bool(night or bar or count_as) and not is_revision,
-        _BAR_IS_PROVEN: bar is not None and any(one.serial not in {None, bar.serial} for one in drafts),
+        _BAR_IS_PROVEN: bar is not None and bool(drafts) and all(one.serial != bar.serial for one in drafts),
+        _NO_DEVICE: any(one.serial is None and (one.sales_minor or one.top_ups_minor) for one in drafts),
+        _REPLACES: is_revision and any(one.number > 1 for one in drafts),
     }
     notes = [text for text, is_true in applies.items() if is_true]
     return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided, notes)
@@ -89,8 +96,10 @@ def _guess_note(cards: Collection[bytes]) -> str:
     return advise(
         f"Sales and top-ups are a guess for {numbers}: a void looks like a top-up, and a sale of the whole balance "
         "like a cash payout. This decides what traders are due, so check the cash drawers. To choose, ",
-        SettleMissingTaps(),
-        option(" with --count-as sales or cash.", " with a choice under 'Count ambiguous amounts as'."),
+        option(
+            "run 'tapmesh adjust missing-taps' with --count-as sales or cash, and --wristband NUMBER for one guest.",
+            "set 'Count ambiguous amounts as' under Adjustments, for all guests or for one.",
+        ),
     )
 
 

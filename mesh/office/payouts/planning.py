@@ -120,11 +120,12 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             ClaimHold.NAME_NOT_LATIN: method is PayoutMethod.TRANSFER and not _has_latin_name(claim),
         }
         reasons = tuple(reason for reason, is_true in applies.items() if is_true)
+        account = views.cards.account(wristband)
         further = {
             ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
             ClaimHold.OVERCHARGED: 0 if payable.is_replaced else overcharged_minor(views.cards, wristband),
             ClaimHold.UNFINISHED_TOP_UP: unfinished[wristband],
-            ClaimHold.EXPIRED: expired_minor(views.cards.account(wristband)),
+            ClaimHold.EXPIRED: max(0, expired_minor(account) + min(0, account.balance_minor)),
         }
         if reasons and (payable.amount_minor or not is_paid):
             held.append(HeldBack(wristband, payable.amount_minor, reasons))

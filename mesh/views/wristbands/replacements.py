@@ -162,17 +162,17 @@ def _late_purchases(
 def held_back_minor(cards: Wristbands, card: bytes) -> int:
     """Return how much of this wristband's money must not be paid out or reissued. It may exceed the balance."""
     held = Counter[bytes]()
-    for old, (new, replaced) in reversed(_previous_wristbands(cards, card).items()):
+    for old, (new, replaced) in reversed(previous_wristbands(cards, card).items()):
         held[new] += replaced.undecided_minor + max(0, held[old] - max(0, replaced.account.balance_minor))
     return held[card]
 
 
 def overcharged_minor(cards: Wristbands, card: bytes) -> int:
     """Return what a manager may have to refund of the charges for the wristbands that this one replaced."""
-    return sum(replaced.overcharged_minor for _, replaced in _previous_wristbands(cards, card).values())
+    return sum(replaced.overcharged_minor for _, replaced in previous_wristbands(cards, card).values())
 
 
-def _previous_wristbands(cards: Wristbands, card: bytes) -> dict[bytes, tuple[bytes, ReplacedAccount]]:
+def previous_wristbands(cards: Wristbands, card: bytes) -> dict[bytes, tuple[bytes, ReplacedAccount]]:
     """Map the guest's previous wristbands, newest first, to their direct replacement and their account."""
     pending, chain = [card], dict[bytes, tuple[bytes, ReplacedAccount]]()
     while pending:

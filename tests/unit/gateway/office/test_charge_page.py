@@ -39,7 +39,8 @@ def test_purchases_from_before_a_replacement_are_charged(tmp_path):
         assert "At most EUR 10.85" in browser.submit(page, "/cases/charge", amount="11").text
         preview = browser.submit(page, "/cases/charge")
         assert "from EUR 200.00 to EUR 193.50" in preview.text
-        assert command_json(event, "cases", "show", number)["replacement"]["held_back_minor"] == 650
+        for name in (number, wristband_number(new.card)):
+            assert command_json(event, "cases", "show", name)["replacement"]["held_back_minor"] == 650
         assert "Status Charged" in browser.confirm(preview).text
         assert command_json(event, "cases", "history", wristband_number(new.card))["balance_minor"] == 19_350
         assert "from EUR 193.50 to EUR 200.00" in browser.confirm(browser.submit(page, "/cases/resolve")).text

@@ -186,6 +186,12 @@ def test_manager_tells_a_small_top_up_from_a_void(event):
     assert "are a guess" in event.command("adjust", "missing-taps", "--decide=accept")
     event.command("adjust", "missing-taps", "--decide=accept", "--count-as=cash", "--wristband", event.number)
     assert event.due() == {"Tacos": -20_00, "Crepes": 28_00}
+    event.run("assign", "Kiosk", "Bar B")
+    event.command("night", "write-off", "Bar B")
+    revision = "adjust", "missing-taps", "--decide=accept", "--count-as=cash", "--wristband", event.number
+    assert "count for the organiser" in event.command(*revision)
+    event.command(*revision, "--bar=Bar B")
+    assert event.due() == {"Tacos": 0, "Kiosk": -20_00, "Crepes": 28_00}
 
 
 @pytest.mark.full
