@@ -28,7 +28,7 @@ class LogIndex:
         self.tables, self.changing = tables, threading.Lock()
         self.trust = TrustView(tables)
         self.version = 0
-        self.on_change: Callable[[], None] = lambda: None
+        self.on_change: Callable[[], object] = lambda: None
         self._changed_at: dict[bytes, int] = {}
         """The version at which each log last changed, in ascending order."""
 

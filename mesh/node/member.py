@@ -55,6 +55,7 @@ class IndexHost(Host):
         )
         self.on_notice = _log_notice
         self.calls, self.appender = Calls(identity.certificate.name), Appender(self)
+        self.followers = trio.lowlevel.ParkingLot()
         self._synced_links: set[int] = set()
 
     @property
@@ -104,8 +105,7 @@ class Node:
 
     def __init__(self, host: IndexHost, port: int) -> None:
         self._host, self._port = host, port
-        self._waiting = trio.lowlevel.ParkingLot()
-        host.index.on_change = self._wake_followers
+        host.index.on_change = host.followers.unpark_all
 
     @property
     def name(self) -> str:
@@ -215,9 +215,6 @@ class Node:
         self._host.calls.require_open()
         return self._host
 
-    def _wake_followers(self) -> None:
-        self._waiting.unpark_all()
-
 
 def host_of(node: Node) -> IndexHost:
     """Return the host of an open node, for the rest of this package."""
@@ -235,12 +232,12 @@ class _Events(AsyncIterator[Event]):
 
     async def __anext__(self) -> Event:
         await trio.lowlevel.checkpoint()
-        calls = host_of(self._node).calls
+        host = host_of(self._node)
         if (buffered := self._feed.next_buffered()) is not None:
             return buffered
-        with calls.track():
+        with host.calls.track():
             while (event := await self._feed.next_event()) is None and self._waits:
-                await self._node._waiting.park()  # noqa: SLF001
+                await host.followers.park()
         if event is None:
             raise StopAsyncIteration
         return event

@@ -46,25 +46,23 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     claimed = {one.claim.wristband for one in claims if one.decision is not Decision.REJECTED}
     expiry = partial(ManagerAdjustment, reason=Reason.EXPIRY, subject=_SUBJECT, night=views.closes.last_night() or 1)
     unfinished = {one.tap.card for one in unfinished_top_ups(views)}
-    drafts, kept_minor = [], 0
+    drafts, kept_minor, earlier = [], 0, dict[bytes, int]()
     for card in sorted(views.cards.known_cards()):
         payable = assess_payable(views, card, read_entry)
         kept_minor += payable.held_back_minor
         account = views.cards.account(card)
-        earlier_minor = -expired_minor(account)
+        earlier_minor = earlier[card] = -expired_minor(account)
         if earlier_minor and account.balance_minor < 0:  # A late entry has spent part of it.
             drafts.append(expiry(card=card, wristband_minor=min(0, earlier_minor - account.balance_minor)))
         elif card in claimed or card in unfinished or payable.holds:
             kept_minor += payable.amount_minor
         elif payable.amount_minor:
             drafts.append(expiry(card=card, wristband_minor=earlier_minor - payable.amount_minor))
-    kept = event_config(views).currency.format(kept_minor)
-    note = f"{kept} stays owed, on wristbands that have a claim, an open case or missing taps."
+    money = event_config(views).currency.format
+    note = f"{money(kept_minor)} stays owed, on wristbands that have a claim, an open case or missing taps."
     notes = [note] if kept_minor else []
-    if replaced_minor := sum(expired_minor(views.cards.account(one.card)) for one in drafts):
-        notes.append(
-            f"These amounts replace earlier expiries of {event_config(views).currency.format(replaced_minor)}."
-        )
+    if replaced_minor := -sum(earlier[one.card] for one in drafts):
+        notes.append(f"These amounts replace earlier expiries of {money(replaced_minor)}.")
     if unfinished:
         notes.append(advise("Wristbands with an interrupted top-up do not expire. First ", SettleMissingTaps(), "."))
     return make_plan(views, drafts, notes=notes)

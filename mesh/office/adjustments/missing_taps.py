@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.text import format_list
 from mesh.entries.night_mark import SignOffType
 from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
@@ -92,7 +93,7 @@ def plan_missing_taps(
 
 
 def _guess_note(cards: Collection[bytes]) -> str:
-    numbers = ", ".join(map(wristband_number, sorted(cards)[:_NAMED_MAX])) + ", ..." * (len(cards) > _NAMED_MAX)
+    numbers = format_list([*map(wristband_number, sorted(cards))], _NAMED_MAX)
     return advise(
         f"Sales and top-ups are a guess for {numbers}: a void looks like a top-up, and a sale of the whole balance "
         "like a cash payout. This decides what traders are due, so check the cash drawers. To choose, ",
