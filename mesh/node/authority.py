@@ -16,8 +16,9 @@ from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.errors import LocalError, TapmeshError
 from mesh.node.directories import mark_directory, require_directory
 from mesh.node.events import Entry
+from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
-from mesh.node.member import IndexHost, Node, host_of
+from mesh.node.member import Node, host_of
 from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
 from mesh.shell.identity.enrolment import install_certificate, make_device
 from mesh.shell.identity.restore_detection import record_location

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -12,89 +11,26 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import APPLICATION_KINDS
-from mesh.core.tables import Tables
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.node.appender import Appender
-from mesh.node.calls import Calls
 from mesh.node.cursor import Cursor
 from mesh.node.directories import require_directory
 from mesh.node.events import Entry, Event
 from mesh.node.feed import Feed
-from mesh.node.index import CHECKPOINT_FORMAT, LogIndex
-from mesh.replication import events
-from mesh.shell.devices import host_notices
-from mesh.shell.devices.host import Host, open_host
-from mesh.shell.identity.keys import Identity, load_identity
-from mesh.shell.net.close_reasons import describe_close_reason
+from mesh.node.host import LOGGER, IndexHost
+from mesh.node.index import CHECKPOINT_FORMAT
+from mesh.shell.devices.host import open_host
+from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.storage.device_files import DeviceFiles
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
-_LOGGER: Final = logging.getLogger("mesh.node")
-_ZONE: Final = "mesh"
 _ALL_INTERFACES: Final = "0.0.0.0"
 _PORT_MAX: Final = 65_535
 _POLL_S: Final = 0.1
 
 
-class IndexHost(Host):
-    """A host whose application is a :class:`LogIndex`."""
-
-    def __init__(self, identity: Identity, files: DeviceFiles) -> None:
-        self.index = LogIndex(Tables(files.checkpoint))
-        super().__init__(
-            identity,
-            self.index,
-            own=files.own,
-            own_reader=files.own_reader,
-            replica=files.replica,
-            checkpoint=files.checkpoint,
-            zone=_ZONE,
-            runtime=SYSTEM_RUNTIME,
-        )
-        self.on_notice = _log_notice
-        self.calls, self.appender = Calls(identity.certificate.name), Appender(self)
-        self.followers = trio.lowlevel.ParkingLot()
-        self._synced_links: set[int] = set()
-
-    @property
-    def is_synced(self) -> bool:
-        links = self.node.links.keys()
-        return bool(links) and links <= self._synced_links and not self.node.pending_logs
-
-    def sync_again(self) -> None:
-        """Forget which links were in sync, since one may have stalled unnoticed."""
-        self._synced_links.clear()
-        self.node.resync()
-        self.post(events.Tick())
-
-    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
-        self._synced_links.discard(link)
-        return super().link_ended(link, reason, has_failed=has_failed)
-
-    def _apply_effect(self, effect: events.Effect) -> None:
-        super()._apply_effect(effect)
-        if isinstance(effect, events.Relabel | events.Attached):  # Entries behind a gap have become readable.
-            self.index.touch(effect.log_id)
-        elif isinstance(effect, events.InSync):
-            self._synced_links.add(effect.link)
-
-
-def _log_notice(notice: host_notices.HostNotice) -> None:
-    match notice:
-        case host_notices.PeerConnected(peer):
-            _LOGGER.info("connected to %s", peer.name)
-        case host_notices.PeerDisconnected(peer, reason):
-            _LOGGER.info("disconnected from %s: %s", peer.name, describe_close_reason(reason))
-        case host_notices.OperatorNote(text):
-            _LOGGER.warning("%s", text)
-        case _:
-            pass
-
-
 def _log_unreachable(peer: Endpoint, reason: str) -> None:
-    _LOGGER.warning("cannot reach %s: %s; still trying", peer, reason)
+    LOGGER.warning("cannot reach %s: %s; still trying", peer, reason)
 
 
 class Node:
@@ -303,7 +239,7 @@ async def open_node(
         async with opened as running, trio.open_nursery() as nursery:
             try:
                 nursery.start_soon(running.appender.run)
-                network = Network(running, settings, partial(_LOGGER.warning, "%s"), on_unreachable=_log_unreachable)
+                network = Network(running, settings, partial(LOGGER.warning, "%s"), on_unreachable=_log_unreachable)
                 yield Node(running, await nursery.start(network.run))
             except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
                 failure = error  # Raised below, where no nursery wraps it in a group.

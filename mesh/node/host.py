@@ -1,0 +1,78 @@
+"""The host behind a member's node. It runs on trio, whichever event loop the application uses."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+import trio
+
+from mesh.core.tables import Tables
+from mesh.node.appender import Appender
+from mesh.node.calls import Calls
+from mesh.node.index import LogIndex
+from mesh.replication import events
+from mesh.shell.devices import host_notices
+from mesh.shell.devices.host import Host
+from mesh.shell.identity.keys import Identity
+from mesh.shell.net.close_reasons import describe_close_reason
+from mesh.shell.storage.device_files import DeviceFiles
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
+
+LOGGER: Final = logging.getLogger("mesh.node")
+_ZONE: Final = "mesh"
+
+
+class IndexHost(Host):
+    """A host whose application is a :class:`LogIndex`."""
+
+    def __init__(self, identity: Identity, files: DeviceFiles) -> None:
+        self.index = LogIndex(Tables(files.checkpoint))
+        super().__init__(
+            identity,
+            self.index,
+            own=files.own,
+            own_reader=files.own_reader,
+            replica=files.replica,
+            checkpoint=files.checkpoint,
+            zone=_ZONE,
+            runtime=SYSTEM_RUNTIME,
+        )
+        self.on_notice = _log_notice
+        self.calls, self.appender = Calls(identity.certificate.name), Appender(self)
+        self.followers = trio.lowlevel.ParkingLot()
+        self._synced_links: set[int] = set()
+
+    @property
+    def is_synced(self) -> bool:
+        links = self.node.links.keys()
+        return bool(links) and links <= self._synced_links and not self.node.pending_logs
+
+    def sync_again(self) -> None:
+        """Forget which links were in sync, since one may have stalled unnoticed."""
+        self._synced_links.clear()
+        self.node.resync()
+        self.post(events.Tick())
+
+    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
+        self._synced_links.discard(link)
+        return super().link_ended(link, reason, has_failed=has_failed)
+
+    def _apply_effect(self, effect: events.Effect) -> None:
+        super()._apply_effect(effect)
+        if isinstance(effect, events.Relabel | events.Attached):  # Entries behind a gap have become readable.
+            self.index.touch(effect.log_id)
+        elif isinstance(effect, events.InSync):
+            self._synced_links.add(effect.link)
+
+
+def _log_notice(notice: host_notices.HostNotice) -> None:
+    match notice:
+        case host_notices.PeerConnected(peer):
+            LOGGER.info("connected to %s", peer.name)
+        case host_notices.PeerDisconnected(peer, reason):
+            LOGGER.info("disconnected from %s: %s", peer.name, describe_close_reason(reason))
+        case host_notices.OperatorNote(text):
+            LOGGER.warning("%s", text)
+        case _:
+            pass
