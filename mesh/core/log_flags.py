@@ -4,6 +4,7 @@
 
     nonce = "flags" || flags(1) || random(10)
           / "flags" || flags(1) || night(2) || random(8)    with NUMBERS_NIGHTS
+          / "flags" || flags(1) || number(3) || random(7)   with NUMBERS_LOGS
 
 Released devices reject a genesis with another field or lane, but accept any nonce. Their own nonces are entirely
 random, and so have no flags. A flag is only its author's claim: it affects priorities and formats, never validity.
@@ -20,6 +21,7 @@ from mesh.limits import NIGHTS_MAX
 
 _PREFIX: Final = b"flags"
 _NIGHT_BYTES: Final = 2
+_NUMBER_BYTES: Final = 3
 ACKNOWLEDGEMENT_KINDS: Final = frozenset({Kind.RECEIPT, Kind.ACK_BATCH})
 """The kinds that a device writes to its acknowledgement log."""
 
@@ -35,6 +37,8 @@ class LogFlag(IntFlag):
     """The nonce has the night that the author was in (docs/spec/night.md)."""
     ACKNOWLEDGES_DECISIONS = 16
     """This acknowledgement log also covers the control logs with a manager's decision or revocation."""
+    NUMBERS_LOGS = 32
+    """The nonce has the log's number among its author's logs (:mod:`mesh.core.lineage`)."""
 
 
 def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None) -> bytes:
@@ -56,6 +60,12 @@ def stated_night(genesis: Genesis) -> int | None:
         return None
     night = int.from_bytes(genesis.nonce[len(_PREFIX) + 1 :][:_NIGHT_BYTES], "big")
     return night if 1 <= night <= NIGHTS_MAX else None
+
+
+def stated_log_number(genesis: Genesis) -> int | None:
+    if not has_flag(genesis, LogFlag.NUMBERS_LOGS):
+        return None
+    return int.from_bytes(genesis.nonce[len(_PREFIX) + 1 :][:_NUMBER_BYTES], "big")
 
 
 def is_acknowledgement_log(genesis: Genesis) -> bool:

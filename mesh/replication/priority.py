@@ -19,6 +19,7 @@ from typing import Final
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane, Role
+from mesh.core.lineage import log_number
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.replication.frontier import Frontier, LogState
 
@@ -87,5 +88,5 @@ def sort_for_transfer(logs: Mapping[bytes, tuple[Genesis, Priority]]) -> list[by
 
 
 def _age(genesis: Genesis) -> tuple[int, int]:
-    """Order one author's logs, newest first. A genesis lists the earlier logs, which a reset clock cannot disturb."""
-    return -len(genesis.known_heads), -genesis.time_ms
+    """Order one author's logs, newest first, even if its clock was reset."""
+    return -log_number(genesis), -genesis.time_ms
