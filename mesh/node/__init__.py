@@ -15,7 +15,8 @@ from mesh.core.kinds import APPLICATION_KINDS
 from mesh.node.authority import Authority
 from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
-from mesh.node.member import Node, open_node
+from mesh.node.member import Node
+from mesh.node.opening import open_node
 
 __all__ = [
     "APPLICATION_KINDS",

@@ -109,6 +109,10 @@ class Authority:
             TypeError: `keep` has something other than entries.
             LocalError: There is no such member, or `node` is revoked or belongs to that member or to another mesh.
         """
+        host = host_of(node)
+        await host.calls.run(self._revoke, name, node, None if keep is None else list(keep))
+
+    async def _revoke(self, name: str, node: Node, keep: Iterable[Entry] | None) -> None:
         registry, host = self._registry, host_of(node)
         if host.root.der != registry.root.der:
             raise LocalError(f"{node.name} is a member of another mesh; nothing was revoked")
@@ -123,8 +127,7 @@ class Authority:
         if keep is None:
             logs = map(host.node.frontier.logs.__getitem__, host.index.trust.logs_of(member.serial))
             log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]
-            with host.calls.track():
-                cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}
+            cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}
         else:
             cutoff = _last_positions(keep, member.name)
         numbers = [statement.number for statement in registry.revocations() if statement.serial == member.serial]
@@ -132,9 +135,8 @@ class Authority:
         now_s = host.surroundings.unix_ms() // 1000
         number = max([host.node.revocations.number(member.serial), now_s, *numbers]) + 1
         body = sign_revocation(registry.key.sign, serial=member.serial, number=number, cut=cutoff)
-        with host.calls.track():
-            registry.store_revocation(parse_revocation(body, registry.root))
-            await host.append(Lane.CONTROL, Kind.REVOCATION, body)
+        registry.store_revocation(parse_revocation(body, registry.root))
+        await host.append(Lane.CONTROL, Kind.REVOCATION, body)
 
     def _find(self, name: str) -> DeviceCertificate | None:
         return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from typing import TypeAlias, TypeVar, TypeVarTuple
 
 import trio
 
+_Result = TypeVar("_Result")
+_Arguments = TypeVarTuple("_Arguments")
+
 
 class Calls:
-    """The calls in progress. They may come from tasks that outlive the node's block."""
+    """The calls in progress. They may come from tasks that outlive the node's block.
+
+    This is the only way between the application and its host. Under asyncio, a subclass crosses threads.
+    """
 
     def __init__(self, name: str) -> None:
         self._name, self._is_closed = name, False
@@ -18,7 +25,30 @@ class Calls:
 
     def require_open(self) -> None:
         if self._is_closed:
-            raise trio.ClosedResourceError(f"the node of {self._name} is closed")
+            raise self._closed_error()
+
+    def _closed_error(self) -> Exception:
+        return trio.ClosedResourceError(f"the node of {self._name} is closed")
+
+    async def run(self, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments) -> _Result:
+        """Run a trio function in the node's thread. Under asyncio, a cancellation can discard its result."""
+        with self.track():
+            return await function(*arguments)
+
+    def run_sync(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
+        """Run a quick query in the node's thread."""
+        return function(*arguments)
+
+    def notify(self, function: Callable[[], object]) -> None:
+        """From the node's thread, run `function` in the application's, before any call in progress returns."""
+        function()
+
+    async def checkpoint(self) -> None:
+        """Let the application's other tasks run."""
+        await trio.lowlevel.checkpoint()
+
+    async def checkpoint_if_cancelled(self) -> None:
+        await trio.lowlevel.checkpoint_if_cancelled()
 
     @contextmanager
     def track(self) -> Iterator[None]:
@@ -43,3 +73,6 @@ class Calls:
         if self._scopes:
             with trio.CancelScope(shield=True):
                 await self._finished.wait()
+
+
+MakeCalls: TypeAlias = Callable[[str], Calls]

@@ -1,13 +1,19 @@
 """Derives events from the difference between a cursor and the trusted entries that a host stores.
 
 Nothing is queued, so a slow reader costs no memory, and reading after a restart is the same as following live. The
-cursor changes only in the step that returns the event, which makes reading safe to cancel.
+node's thread prepares events, and only taking one moves the cursor. That step is synchronous and runs in the reader's
+thread, which makes reading safe to cancel.
 """
 
 from __future__ import annotations
 
 import math
+from collections import deque
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final
+
+import trio
 
 from mesh.core import entry as signed
 from mesh.core.entry import NO_PREV, Position, decode_entry, entry_id
@@ -15,9 +21,9 @@ from mesh.core.kinds import APPLICATION_KINDS
 from mesh.errors import LocalError
 from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
-from mesh.node.index import APPLICATION_LANE, LogIndex
+from mesh.node.host import IndexHost
+from mesh.node.order import UnreadLogs
 from mesh.replication.frontier import Segment
-from mesh.shell.devices.host import Host
 
 _READ_ENTRIES: Final = 256
 _START: Final = Position(-1, NO_PREV)
@@ -28,39 +34,55 @@ def _public_entry(author: str, entry: signed.Entry) -> Entry:
 
 
 class Feed:
-    """The events that follow `cursor`. Changes of trust come before further entries."""
+    """The events that follow `cursor`. Changes of trust come before further entries.
 
-    def __init__(self, host: Host, index: LogIndex, cursor: Cursor) -> None:
+    An `ordered` feed delivers each author's entries in the order written.
+    """
+
+    def __init__(self, host: IndexHost, cursor: Cursor, *, ordered: bool = True) -> None:
         if cursor.mesh_id not in (b"", host.root.venue_id):
             raise LocalError("the cursor belongs to another mesh; read from Cursor() instead")
         cursor.mesh_id = host.root.venue_id
-        self._host, self._index, self._cursor = host, index, cursor
-        self._logs, self._trust = host.node.frontier.logs, index.trust
-        self._index_version = 0
+        self._host, self._index, self._cursor = host, host.index, cursor
+        self._logs, self._trust = host.node.frontier.logs, host.index.trust
+        self._preparing = trio.Lock()
         self._trust_version = -1
         """The cursor reflects all forks and revocations up to this version."""
-        self._unread_logs: dict[bytes, None] = {}
+        self._trust_changes = deque[Callable[[], Event | None]]()
+        """Each records a change in the cursor and returns its event, unless another iterator was first."""
+        self._unread_logs = UnreadLogs(host, ordered=ordered)
+        self._rewound_logs = deque[bytes]()
         self._buffer: list[signed.Entry] = []
         """The next entries of one log, in reverse order."""
 
-    async def next_event(self) -> Event | None:
-        """Return the next event, or None if the cursor has caught up."""
-        event: Event | None
-        while True:
-            if self._trust_version != self._trust.version:
-                self._buffer.clear()
-                if event := await self._next_trust_event():
-                    return event
-            elif self._buffer:
-                if event := self.next_buffered():
-                    return event
-            elif not await self._refill():
-                return None
+    async def prepare(self, *, with_entries: bool = True) -> bool:
+        """Read ahead for :meth:`take`. Return False if the cursor has caught up."""
+        async with self._preparing:
+            while not self._trust_changes:
+                if self._trust_version != self._trust.version:
+                    self._buffer = []
+                    await self._find_trust_changes()
+                elif self._buffer or not with_entries:
+                    return with_entries
+                elif not await self._refill():
+                    return False
+            return True
 
-    def next_buffered(self) -> Event | None:
-        """Return the next event if it is already in memory."""
-        is_current = self._trust_version == self._trust.version
-        return self._advance(self._buffer.pop()) if self._buffer and is_current else None
+    def take(self, *, with_entries: bool = True) -> Event | None:
+        """Return the next prepared event, if any, and move the cursor past it."""
+        while self._trust_changes:
+            if event := self._trust_changes.popleft()():
+                return event
+        while with_entries and self._trust_version == self._trust.version and (buffer := self._buffer):
+            if event := self._advance(buffer.pop()):
+                return event
+        return None
+
+    async def next_event(self, *, with_entries: bool = True) -> Event | None:
+        """Return the next event to a reader in the node's thread, or None if the cursor has caught up."""
+        while (event := self.take(with_entries=with_entries)) is None and await self.prepare(with_entries=with_entries):
+            pass
+        return event
 
     def _advance(self, entry: signed.Entry) -> Entry | Retraction | None:
         position = self._position(entry.log_id)
@@ -90,25 +112,15 @@ class Feed:
 
     async def _refill(self) -> bool:
         """Read on in one log. Return False if no log is left to read."""
-        # A member's older logs come first. A log that has changed again waits for the others.
-        changed = self._index.changed_since(self._index_version)
-        for log_id in sorted(changed, key=self._age_order):
-            if self._logs[log_id].genesis.lane is APPLICATION_LANE:
-                self._unread_logs.pop(log_id, None)
-                self._unread_logs[log_id] = None
-        self._index_version = self._index.version
-        if not self._unread_logs:
+        while self._rewound_logs:
+            self._unread_logs.add(self._rewound_logs.popleft())
+        if (log_id := self._unread_logs.first()) is None:
             return False
-        log_id = next(iter(self._unread_logs))
-        self._buffer = (await self._read_trusted(log_id, self._position(log_id).seq + 1))[::-1]
-        if not self._buffer:
-            self._unread_logs.pop(log_id, None)
+        if entries := await self._read_trusted(log_id, self._position(log_id).seq + 1):
+            self._buffer = entries[::-1]
+        else:
+            self._unread_logs.discard(log_id)
         return True
-
-    def _age_order(self, log_id: bytes) -> tuple[int, int]:
-        """The time breaks ties, which arise when a member is restored from a backup."""
-        genesis = self._logs[log_id].genesis
-        return len(genesis.known_heads), genesis.time_ms
 
     async def _read_trusted(self, log_id: bytes, first_seq: int) -> list[signed.Entry]:
         """Return a chain of trusted entries that starts at `first_seq`."""
@@ -128,26 +140,50 @@ class Feed:
 
     # -- Trust -----------------------------------------------------------------------------------------------------
 
-    async def _next_trust_event(self) -> Revocation | Fork | Retraction | None:
+    async def _find_trust_changes(self) -> None:
+        """Prepare the news of revocations and forks or, once the cursor has those, the retractions."""
+        version = self._trust.version
+        if changes := list(self._find_news()) or await self._find_retractions():
+            self._trust_changes += changes
+        else:
+            self._trust_version = version
+
+    def _find_news(self) -> Iterator[Callable[[], Event | None]]:
         cursor, trust = self._cursor, self._trust
         for serial in trust.revocations.serials():
             if (number := trust.revocations.number(serial)) > cursor.revocations.get(serial, 0):
-                cursor.revocations[serial] = number
-                return Revocation(serial, next(map(self._author, trust.logs_of(serial)), None))
+                author = next(map(self._author, trust.logs_of(serial)), None)
+                yield partial(self._note_revocation, Revocation(serial, author), number)
         for log_id in self._index.log_ids:
             seq = trust.contested_from(log_id)
             if seq is not None and seq < cursor.forks.get(log_id, math.inf):
-                cursor.forks[log_id] = seq
-                return Fork(self._author(log_id), log_id, seq)
-        for log_id, bookmark in cursor.bookmarks.items():
+                yield partial(self._note_fork, Fork(self._author(log_id), log_id, seq))
+
+    async def _find_retractions(self) -> list[Callable[[], Event | None]]:
+        retractions: list[Callable[[], Event | None]] = []
+        for log_id, bookmark in self._cursor.bookmarks.copy().items():
             if log_id not in self._index.log_ids:
-                if bookmark.serial in trust.revocations:
-                    return self._rewind(log_id, _START)
+                if bookmark.serial in self._trust.revocations:
+                    retractions.append(partial(self._retract, log_id, bookmark, _START))
             elif not self._is_trusted(log_id, bookmark.seq, bookmark.id):
-                ancestor = await self._find_trusted_ancestor(log_id, self._position(log_id))
-                return self._rewind(log_id, ancestor) if cursor.bookmarks.get(log_id) is bookmark else None
-        self._trust_version = trust.version
-        return None
+                ancestor = await self._find_trusted_ancestor(log_id, Position(bookmark.seq, bookmark.id))
+                retractions.append(partial(self._retract, log_id, bookmark, ancestor))
+        return retractions
+
+    def _note_revocation(self, revocation: Revocation, number: int) -> Revocation | None:
+        if number <= self._cursor.revocations.get(revocation.serial, 0):
+            return None
+        self._cursor.revocations[revocation.serial] = number
+        return revocation
+
+    def _note_fork(self, fork: Fork) -> Fork | None:
+        if fork.seq >= self._cursor.forks.get(fork.log_id, math.inf):
+            return None
+        self._cursor.forks[fork.log_id] = fork.seq
+        return fork
+
+    def _retract(self, log_id: bytes, bookmark: Bookmark, position: Position) -> Retraction | None:
+        return self._rewind(log_id, position) if self._cursor.bookmarks.get(log_id) is bookmark else None
 
     async def _find_trusted_ancestor(self, log_id: bytes, position: Position) -> Position:
         """Return the last trusted entry before `position`, or the start of the log if that cannot be established."""
@@ -165,6 +201,5 @@ class Feed:
         bookmark = self._cursor.bookmarks.pop(log_id)
         if position is not _START:
             self._cursor.bookmarks[log_id] = bookmark._replace(seq=position.seq, id=position.id)
-        if log_id in self._index.log_ids:
-            self._unread_logs[log_id] = None
+        self._rewound_logs.append(log_id)
         return Retraction(bookmark.author, log_id, max(1, position.seq + 1))

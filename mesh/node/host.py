@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import logging
 from typing import Final
 
 import trio
 
 from mesh.core.tables import Tables
 from mesh.node.appender import Appender
-from mesh.node.calls import Calls
+from mesh.node.calls import Calls, MakeCalls
 from mesh.node.index import LogIndex
+from mesh.node.last_errors import LOGGER, LastErrors
 from mesh.replication import events
 from mesh.shell.devices import host_notices
 from mesh.shell.devices.host import Host
@@ -19,14 +19,16 @@ from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.storage.device_files import DeviceFiles
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
-LOGGER: Final = logging.getLogger("mesh.node")
 _ZONE: Final = "mesh"
 
 
 class IndexHost(Host):
     """A host whose application is a :class:`LogIndex`."""
 
-    def __init__(self, identity: Identity, files: DeviceFiles) -> None:
+    tasks: trio.Nursery
+    """For tasks that end when the node closes, before its stores do."""
+
+    def __init__(self, identity: Identity, files: DeviceFiles, make_calls: MakeCalls = Calls) -> None:
         self.index = LogIndex(Tables(files.checkpoint))
         super().__init__(
             identity,
@@ -39,7 +41,8 @@ class IndexHost(Host):
             runtime=SYSTEM_RUNTIME,
         )
         self.on_notice = _log_notice
-        self.calls, self.appender = Calls(identity.certificate.name), Appender(self)
+        self.calls, self.appender = make_calls(identity.certificate.name), Appender(self)
+        self.errors = LastErrors()
         self.followers = trio.lowlevel.ParkingLot()
         self._synced_links: set[int] = set()
 

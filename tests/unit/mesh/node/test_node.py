@@ -116,7 +116,7 @@ async def test_cancelled_steps_lose_no_event(start):
 
 @pytest.mark.full
 async def test_restart_folds_only_the_entries_after_the_checkpoint(start, authority, monkeypatch):
-    monkeypatch.setattr(member, "SYSTEM_RUNTIME", replace(SYSTEM_RUNTIME, checkpoint_entries=10))
+    monkeypatch.setattr("mesh.node.host.SYSTEM_RUNTIME", replace(SYSTEM_RUNTIME, checkpoint_entries=10))
     async with start("a") as a, start("b", a) as b:
         entries = await write(a, 15)
         await take(b.follow(), 15)
@@ -227,7 +227,7 @@ async def test_revocation_by_a_restored_authority_outranks_those_that_it_has_for
         for _ in range(2):
             await authority.revoke("a", b)
         later_ms = SYSTEM_RUNTIME.unix_ms() + 60_000
-        monkeypatch.setattr(member, "SYSTEM_RUNTIME", replace(SYSTEM_RUNTIME, unix_ms=lambda: later_ms))
+        monkeypatch.setattr("mesh.node.host.SYSTEM_RUNTIME", replace(SYSTEM_RUNTIME, unix_ms=lambda: later_ms))
         async with start("c") as c:
             await Authority(tmp_path / "backup").revoke("a", c, keep=[])
         events = b.follow()
@@ -376,7 +376,7 @@ async def test_member_may_have_the_name_of_its_mesh(start, authority, tmp_path, 
 @pytest.mark.usefixtures("authority")
 async def test_unreachable_peer_is_logged(tmp_path, monkeypatch):
     send, warnings = trio.open_memory_channel(10)
-    monkeypatch.setattr(member._LOGGER, "warning", lambda text, *values: send.send_nowait(text % values))
+    monkeypatch.setattr("mesh.node.last_errors.LOGGER.warning", lambda text, *values: send.send_nowait(text % values))
     with socket.socket() as closed:
         closed.bind((HOST, 0))
         port = closed.getsockname()[1]
