@@ -27,16 +27,9 @@ from zeroconf import (  # type: ignore[attr-defined]  # The record classes are m
 
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.limits import ANNOUNCED_AGAIN_S_MIN, PEER_ADDRESSES_MAX
-from mesh.shell.net.discovery import ADDRESS_POLL_S, RETRY_NETWORK_S
-from mesh.shell.net.mdns import (
-    MDNS_ERRORS,
-    OwnAddress,
-    close_mdns,
-    open_mdns,
-    own_addresses,
-    register,
-    served_addresses,
-)
+from mesh.shell.net.discovery import RETRY_NETWORK_S
+from mesh.shell.net.interfaces import ADDRESS_POLL_S, OwnAddress, own_addresses, served_addresses
+from mesh.shell.net.mdns import MDNS_ERRORS, close_mdns, open_mdns, register
 
 LEDGER_SERVICE_TYPE: Final = "_tapmesh-ledger._tcp.local."
 _VENUE_DIGITS: Final = 16

@@ -25,8 +25,8 @@ import trio
 from mesh.dashboard.feed import ReportFeed
 from mesh.errors import LocalError
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX
+from mesh.shell.net.interfaces import own_addresses
 from mesh.shell.net.listeners import open_listeners
-from mesh.shell.net.mdns import own_addresses
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Json
 from mesh.web.access import is_same_token, load_or_create_token

@@ -22,7 +22,7 @@ from mesh.replication.progress import PeerProgress
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import distribute_missing_keys
 from mesh.shell.devices.notices import PeerInSync
-from mesh.shell.net.discovery import PeerFound
+from mesh.shell.net.discovery_events import PeerFound
 from mesh.shell.net.network import Endpoint, Network
 
 _FIRST_S: Final = 10.0

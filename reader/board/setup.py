@@ -16,7 +16,7 @@ from mesh.core.join_code import JoinCode
 from mesh.core.kinds import SELLING, Role
 from mesh.shell.doctor.checks import ExaminedDevice, StoreSummary
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.net.mdns import own_addresses
+from mesh.shell.net.interfaces import own_addresses
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.notice_text import roles_text
 from reader.board import access_point, kiosk, nfc, plan

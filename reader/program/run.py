@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from functools import partial
 
+import mesh.shell.net.discovery  # noqa: F401  (loading it on first use could delay a tap)
 from mesh.shell.devices.device import Device
 from mesh.shell.service.program import Program, ProgramOptions, run_program
 from mesh.shell.system.output import Output

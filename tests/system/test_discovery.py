@@ -19,11 +19,6 @@ from mesh.core.zone import accepts_zone
 from mesh.limits import PEER_ADDRESSES_MAX
 from mesh.shell.net.discovery import (
     SERVICE_TYPE,
-    DiscoveryEvent,
-    NodeAnnouncement,
-    NoNetwork,
-    PeerFound,
-    PeerLost,
     _BrowserState,
     _resolve_changes,
     announcement_interval_s,
@@ -33,7 +28,9 @@ from mesh.shell.net.discovery import (
     parse_peer,
     service_info,
 )
-from mesh.shell.net.mdns import OwnAddress, addresses_on_same_network
+from mesh.shell.net.discovery_events import DiscoveryEvent, NodeAnnouncement, NoNetwork, PeerFound, PeerLost
+from mesh.shell.net.interfaces import OwnAddress
+from mesh.shell.net.mdns import addresses_on_same_network
 from tests.support.deadline import DEADLINE_S
 
 LOOPBACK = ["127.0.0.1"]

@@ -23,7 +23,7 @@ from mesh.shell.doctor import network
 from mesh.shell.doctor.checks import ExaminedDevice, Severity
 from mesh.shell.doctor.device import BEHIND_S_MAX, check_clock, check_disk, measure_fsync
 from mesh.shell.doctor.network import NetworkSurvey
-from mesh.shell.net.mdns import OwnAddress
+from mesh.shell.net.interfaces import OwnAddress
 from mesh.shell.service.program import RELEASE_YEAR
 from tests.support.devices.joining import LOOPBACK, make_event, open_for_joining
 from tests.support.network.proxy import environment

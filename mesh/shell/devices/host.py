@@ -11,7 +11,7 @@ import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 from functools import partial
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
@@ -39,8 +39,10 @@ from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
 from mesh.shell.system.alerts import Alerts
-from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.runtime import Runtime
+
+if TYPE_CHECKING:
+    from mesh.shell.system.load_progress import LoadProgress
 
 _Result = TypeVar("_Result")
 _Host = TypeVar("_Host", bound="Host")

@@ -25,17 +25,11 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.limits import DISCOVERED_NAMES_MAX
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, program_status
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.discovery import SERVICE_TYPE, NodeAnnouncement, PeerFound, parse_peer, request_service
+from mesh.shell.net.discovery import SERVICE_TYPE, parse_peer, request_service
+from mesh.shell.net.discovery_events import NodeAnnouncement, PeerFound
 from mesh.shell.net.duplicate_identity import duplicate_alert
-from mesh.shell.net.mdns import (
-    MDNS_ERRORS,
-    OwnAddress,
-    close_mdns,
-    no_network_reason,
-    open_mdns,
-    own_addresses,
-    register,
-)
+from mesh.shell.net.interfaces import OwnAddress, no_network_reason, own_addresses
+from mesh.shell.net.mdns import MDNS_ERRORS, close_mdns, open_mdns, register
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.peer_cache import PeerCache
 from mesh.shell.net.probe import Prober, ProbeResult, ProbeVerdict

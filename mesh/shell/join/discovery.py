@@ -17,16 +17,8 @@ from zeroconf import ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
 from mesh.errors import LocalError
 from mesh.limits import JOIN_OFFICES_MAX, PEER_ADDRESSES_MAX
 from mesh.shell.net.discovery import request_service
-from mesh.shell.net.mdns import (
-    MDNS_ERRORS,
-    OwnAddress,
-    close_mdns,
-    nearest_first,
-    open_mdns,
-    own_addresses,
-    register,
-    served_addresses,
-)
+from mesh.shell.net.interfaces import OwnAddress, nearest_first, own_addresses, served_addresses
+from mesh.shell.net.mdns import MDNS_ERRORS, close_mdns, open_mdns, register
 from mesh.shell.net.network import Endpoint
 
 JOIN_SERVICE_TYPE: Final = "_tapmesh-join._tcp.local."

@@ -19,7 +19,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from ipaddress import ip_address
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 from zeroconf import (  # type: ignore[attr-defined]  # The record classes are missing from its __all__.
@@ -35,81 +35,25 @@ from zeroconf import (  # type: ignore[attr-defined]  # The record classes are m
 )
 
 from mesh import limits
-from mesh.shell.net.mdns import (
-    MDNS_ERRORS,
-    OwnAddress,
-    close_mdns,
-    nearest_first,
-    no_network_reason,
-    open_mdns,
-    own_addresses,
-    register,
+from mesh.shell.net.discovery_events import (
+    DiscoveryEvent,
+    NodeAnnouncement,
+    NoNetwork,
+    OwnNameAnnounced,
+    PeerFound,
+    PeerLost,
+    TooManyNames,
 )
+from mesh.shell.net.interfaces import ADDRESS_POLL_S, OwnAddress, nearest_first, no_network_reason, own_addresses
+from mesh.shell.net.mdns import MDNS_ERRORS, close_mdns, open_mdns, register
 
 SERVICE_TYPE: Final = "_tapmesh._tcp.local."
 PROTOCOL_VERSION: Final = "1"
-ADDRESS_POLL_S: Final = 10.0
 RETRY_NETWORK_S: Final = 5.0
 _RESOLVE_MS: Final = 2_000
 _RESOLVERS: Final = 4
 _NODE_DIGITS: Final = 16
 _HEXADECIMAL: Final = frozenset("0123456789abcdef")
-
-
-@dataclass(frozen=True, slots=True)
-class NodeAnnouncement:
-    """The data that a node advertises. `venue` and `node` are 16 hex digits; discovery fills in `addresses`."""
-
-    venue: str
-    node: str
-    zone: str
-    port: int
-    addresses: tuple[str, ...] = ()
-    is_gateway: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class PeerFound:
-    """A new or changed announcement for this venue. Unauthenticated."""
-
-    name: str
-    addresses: tuple[str, ...]
-    port: int
-    zone: str
-    node: str
-    is_gateway: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class OwnNameAnnounced:
-    """This node's name was announced at another address or port: by a copy of the device, or by a stale record."""
-
-    addresses: tuple[str, ...]
-    port: int
-
-
-@dataclass(frozen=True, slots=True)
-class PeerLost:
-    """A node withdrew its announcement, or its record expired (after about an hour)."""
-
-    name: str
-
-
-@dataclass(frozen=True, slots=True)
-class NoNetwork:
-    """Only loopback is available. Sent once per outage, while discovery keeps retrying."""
-
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class TooManyNames:
-    """An announcement was ignored because `DISCOVERED_NAMES_MAX` was reached."""
-
-    name: str
-
-
-DiscoveryEvent: TypeAlias = PeerFound | PeerLost | NoNetwork | TooManyNames | OwnNameAnnounced
 
 
 class _OwnNameListener(RecordUpdateListener):

@@ -12,8 +12,7 @@ from typing import Final
 import trio
 
 from mesh.limits import ACCEPT_PAUSE_S, HANDSHAKE_PAUSE_S, HANDSHAKES_MAX
-from mesh.shell.net.discovery import ADDRESS_POLL_S
-from mesh.shell.net.mdns import own_addresses
+from mesh.shell.net.interfaces import ADDRESS_POLL_S, own_addresses
 from mesh.shell.net.transport import BoundListeners, LinkTransport
 
 DEFAULT_PORTS: Final = range(7420, 7440)

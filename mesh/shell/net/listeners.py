@@ -14,7 +14,7 @@ from typing import Final
 
 import trio
 
-from mesh.shell.net.mdns import own_addresses
+from mesh.shell.net.interfaces import own_addresses
 
 LISTEN_RETRY_S: Final = 1.0
 RESOLVE_S_MAX: Final = 3.0

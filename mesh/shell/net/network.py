@@ -27,7 +27,7 @@ from mesh.replication.node import REVOKED_SUFFIX
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
-from mesh.shell.net import discovery
+from mesh.shell.net import discovery_events
 from mesh.shell.net.causes import describe_dial_error
 from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.net.duplicate_identity import DuplicateDetector
@@ -107,7 +107,7 @@ class Network:
     links: dict[int, Link] = field(default_factory=dict)
     refused: int = 0
     port: int = 0
-    on_found: Callable[[discovery.PeerFound], None] = field(default=lambda peer: None)
+    on_found: Callable[[discovery_events.PeerFound], None] = field(default=lambda peer: None)
     """Called for every device that discovery reports, in any zone."""
     on_unreachable: Callable[[Endpoint, str], None] = field(default=lambda peer, reason: None)
     """Called when a configured peer cannot be reached, once per outage."""
@@ -414,33 +414,33 @@ class Network:
             self._peer_manager.handle(event)
 
     async def _discover(self, transport: LinkTransport, peer_manager: PeerManager) -> None:
-        own = discovery.NodeAnnouncement(
+        own = discovery_events.NodeAnnouncement(
             venue=self.device.root.venue_id.hex()[:16],
             node=self.device.certificate.node,
             zone=self.device.node.zone,
             port=self.port,
             is_gateway=peer_manager.overlay.is_gateway,
         )
-        suspect, suspects = trio.open_memory_channel[discovery.OwnNameAnnounced](1)
+        suspect, suspects = trio.open_memory_channel[discovery_events.OwnNameAnnounced](1)
         peer_manager.nursery.start_soon(self._check_own_name, transport, suspects)
         async with transport.discovery(own, self.settings.interfaces) as discoveries:
             async for event in discoveries:
                 match event:
-                    case discovery.PeerFound():
+                    case discovery_events.PeerFound():
                         peer_manager.on_discovered(event)
                         self.on_found(event)
-                    case discovery.PeerLost(name):
+                    case discovery_events.PeerLost(name):
                         peer_manager.on_lost(name)
-                    case discovery.OwnNameAnnounced():
+                    case discovery_events.OwnNameAnnounced():
                         with suppress(trio.WouldBlock):
                             suspect.send_nowait(event)
-                    case discovery.NoNetwork(reason):
+                    case discovery_events.NoNetwork(reason):
                         self.report(reason)
-                    case discovery.TooManyNames(name):
+                    case discovery_events.TooManyNames(name):
                         self.report(f"too many devices were discovered on this network; ignoring {name}")
 
     async def _check_own_name(
-        self, transport: LinkTransport, suspects: trio.MemoryReceiveChannel[discovery.OwnNameAnnounced]
+        self, transport: LinkTransport, suspects: trio.MemoryReceiveChannel[discovery_events.OwnNameAnnounced]
     ) -> None:
         """Connect to whatever announces this device's name: only a handshake proves that it has the same key."""
         async for suspect in suspects:

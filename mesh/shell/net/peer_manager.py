@@ -15,7 +15,7 @@ from mesh.replication.contacts import Address, Contact
 from mesh.replication.messages import encode_message
 from mesh.replication.overlay import Overlay
 from mesh.replication.overlay_events import Dial, DialFailed, Drop, Event, Tick
-from mesh.shell.net.discovery import PeerFound
+from mesh.shell.net.discovery_events import PeerFound
 from mesh.shell.net.routes import without_scope
 
 

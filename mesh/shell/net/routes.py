@@ -12,7 +12,7 @@ import trio
 
 from mesh.replication.address_book import Route
 from mesh.replication.contacts import Address
-from mesh.shell.net.mdns import own_addresses, source_towards
+from mesh.shell.net.interfaces import own_addresses, source_towards
 from mesh.shell.net.tls_stream import TlsStream
 
 

@@ -15,7 +15,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.discovery import DiscoveryEvent, NodeAnnouncement, discovery
+from mesh.shell.net.discovery_events import DiscoveryEvent, NodeAnnouncement
 from mesh.shell.net.listeners import PendingListener, open_listeners
 from mesh.shell.net.tls import (
     EXTENDED_PROTOCOL,
@@ -78,4 +78,6 @@ class TlsTransport:
     def discovery(
         self, own: NodeAnnouncement, interfaces: Sequence[str] | None
     ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[DiscoveryEvent]]:
+        from mesh.shell.net.discovery import discovery  # noqa: PLC0415  (zeroconf is slow to import)
+
         return discovery(own, interfaces=interfaces)

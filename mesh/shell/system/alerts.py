@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
-from mesh.shell.system.output import Json
+if TYPE_CHECKING:
+    from mesh.shell.system.output import Json
+
 
 ALERTS_PER_SOURCE_MAX: Final = 32
 

@@ -15,8 +15,6 @@ from typing import Final
 
 import apsw
 
-from mesh.shell.system.output import log_to_stderr
-
 _TRIES: Final = 2
 """Each attempt waits for the connection's busy timeout."""
 
@@ -26,6 +24,8 @@ def checkpoint_wal(db: apsw.Connection, path: Path) -> None:
         ((is_blocked, _, _),) = db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
         if not is_blocked:
             return
+    from mesh.shell.system.output import log_to_stderr  # noqa: PLC0415  (the library otherwise needs no click)
+
     readers = ", ".join(_find_readers(path)) or "another process"
     log_to_stderr(
         f"{path} is being read by {readers}, so its write-ahead log could not be checkpointed. This is normally "

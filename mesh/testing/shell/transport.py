@@ -23,7 +23,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.errors import PeerError
 from mesh.limits import CERTIFICATE_BYTES_MAX, HANDSHAKES_MAX
-from mesh.shell.net.discovery import DiscoveryEvent, NodeAnnouncement, PeerFound
+from mesh.shell.net.discovery_events import DiscoveryEvent, NodeAnnouncement, PeerFound
 from mesh.shell.net.transport import BoundListeners
 from mesh.testing.shell.machine import ChangeSignal, SimMachine
 

@@ -75,7 +75,7 @@ async def test_ledger_is_announced_only_where_it_listens(monkeypatch, host, inte
         for index, ips in enumerate([["127.0.0.1"], ["192.0.2.7", "fe80::7%2"], ["198.51.100.7"]], 1)
     ]
     monkeypatch.setattr("ifaddr.get_adapters", lambda: adapters)
-    monkeypatch.setattr("mesh.shell.net.mdns._usable_address", lambda address: ip_address(address.ip))
+    monkeypatch.setattr("mesh.shell.net.interfaces._usable_address", lambda address: ip_address(address.ip))
     monkeypatch.setattr(announcements, "_run_mdns", record)
     await announcements.announce_ledger(bytes(16), host.split(), 7443, interface)
     assert opened == used
