@@ -1,7 +1,5 @@
-"""Store-and-forward replication between zones that have no network path to each other.
+"""Store-and-forward replication through untrusted phones, which keep encrypted log chunks in their browsers.
 
-A courier is either an enrolled device that replicates as usual while it is carried around (`cli`), or an untrusted
-staff phone that stores encrypted log chunks in its browser (`phone.js`). For phones, read `parcels` (the format),
-`priorities` and `load` (what travels), `errands` (where to), `exchange` (one visit) and `server` (HTTP).
-docs/spec/bundle.md is normative.
+Read `policy` (what an application supplies), `parcels` (the format), `priorities` and `load` (what travels), `exchange`
+(one visit), `endpoints` (HTTP) and `phone.js`. None of them imports `payments`. docs/spec/bundle.md is normative.
 """

@@ -11,9 +11,8 @@ from enum import IntEnum
 from typing import Final
 
 from mesh.core.kinds import Lane
-from mesh.courier.key_chunks import is_key_range, key_chunks
 from mesh.courier.parcels import ChunkName
-from mesh.courier.snapshot import Snapshot, is_settled
+from mesh.courier.snapshot import Snapshot, is_key_range, is_settled
 from mesh.limits import PARCELS_PER_PHONE_MAX
 
 URGENT_CHUNKS_PER_AUTHOR_MAX: Final = 512
@@ -31,7 +30,7 @@ def select_chunks(names: set[ChunkName], logs: Snapshot) -> set[ChunkName]:
     """Return the chunks that fit on a phone: by priority tier, and round-robin between authors within a tier."""
     if len(names) <= PARCELS_PER_PHONE_MAX:
         return names
-    urgent = {log_id: [chunk for chunk in key_chunks(log) if chunk.is_urgent] for log_id, log in logs.items()}
+    urgent = {log_id: [chunk for chunk in log.key_chunks if chunk.is_urgent] for log_id, log in logs.items()}
 
     def preference(name: ChunkName) -> tuple[int, int, int, ChunkName]:
         lane = logs[name.log_id].state.genesis.lane if name.log_id in logs else Lane.MONEY

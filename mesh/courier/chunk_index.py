@@ -5,7 +5,7 @@ Nothing is indexed in advance. Each lookup reads only the range in question, and
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
@@ -13,11 +13,11 @@ from mesh.core.chain import split_batch
 from mesh.core.entry import entry_id
 from mesh.core.kinds import Lane
 from mesh.courier.parcels import TIP_BYTES, ChunkName
+from mesh.courier.policy import Amount
 from mesh.courier.snapshot import LogSnapshot, has_rival_branches
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.ports import BatchSource
 from mesh.replication.frontier import Branch, LogState, Segment
-from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 
 Stores: TypeAlias = Callable[[bytes], BatchSource]
 """Returns the store that has the log with this id."""
@@ -41,13 +41,14 @@ class Chunk:
 class ChunkIndex:
     """Cached lookups of one device's chunks. The caches only save work, and are emptied when they are full."""
 
-    def __init__(self) -> None:
+    def __init__(self, amount_at_risk: Callable[[Sequence[bytes]], Amount] = lambda entries: Amount()) -> None:
+        self._amount_at_risk = amount_at_risk
         self._chunks: dict[tuple[bytes, bytes, Segment], Chunk] = {}
         self._found: dict[ChunkName, None] = {}
         """Names whose last entry is stored."""
         self._received: dict[ChunkName, None] = {}
         self._unservable: dict[ChunkName, None] = {}
-        self._money: dict[tuple[ChunkName, int], tuple[MoneyAtRisk, MoneyAtRisk]] = {}
+        self._sums: dict[tuple[ChunkName, int], tuple[Amount, Amount]] = {}
         """The sums of partly settled chunks, which every round asks for again."""
 
     def chunk_at(self, stores: Stores, log: LogState, segment: Segment) -> Chunk | None:
@@ -115,16 +116,16 @@ class ChunkIndex:
             return None
         return [entry for batch in batches for entry in split_batch(batch.count, batch.blob)]
 
-    def split_money(self, stores: Stores, log: LogSnapshot, name: ChunkName) -> tuple[MoneyAtRisk, MoneyAtRisk]:
-        """Return the settled and the unsettled money of a stored chunk."""
+    def split_amount(self, stores: Stores, log: LogSnapshot, name: ChunkName) -> tuple[Amount, Amount]:
+        """Return the settled and the unsettled amount of a stored chunk."""
         if log.state.genesis.lane is not Lane.MONEY:
-            return MoneyAtRisk(), MoneyAtRisk()
+            return Amount(), Amount()
         count = max(0, log.settled_seq + 1 - name.first_seq)
-        if (sums := self._money.get((name, count))) is None:
+        if (sums := self._sums.get((name, count))) is None:
             entries = self.read(stores, log.state, name) or []
-            sums = sum_money_at_risk(entries[:count]), sum_money_at_risk(entries[count:])
+            sums = self._amount_at_risk(entries[:count]), self._amount_at_risk(entries[count:])
             if 0 < count < len(entries):
-                _remember(self._money, (name, count), sums, _CACHED_SUMS_MAX)
+                _remember(self._sums, (name, count), sums, _CACHED_SUMS_MAX)
         return sums
 
     def mark_received(self, name: ChunkName) -> None:

@@ -13,9 +13,10 @@ import trio
 from mesh.courier.chunk_index import ChunkIndex, Stores
 from mesh.courier.exchange import DeviceState, Inventory, VisitPlan, plan_visit, read_servable
 from mesh.courier.parcels import ChunkName
-from mesh.courier.snapshot import LogSnapshot, Snapshot, snapshot_log, snapshot_logs
+from mesh.courier.policy import Policy, snapshot_log, snapshot_logs
+from mesh.courier.snapshot import LogSnapshot, Snapshot
 from mesh.courier.summaries import Frontiers
-from mesh.shell.devices.device import Device
+from mesh.shell.devices.host import Host
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 
 _Result = TypeVar("_Result")
@@ -27,15 +28,15 @@ _STEP_S: Final = 0.002
 class ChunkSource:
     """Read access to one device's logs as chunks."""
 
-    def __init__(self, device: Device) -> None:
-        self._device = device
-        self.index = ChunkIndex()
+    def __init__(self, device: Host, policy: Policy) -> None:
+        self._device, self._policy = device, policy
+        self.index = ChunkIndex(policy.amount_at_risk)
         self._one_plan = trio.CapacityLimiter(1)
 
     async def snapshot(self) -> Snapshot:
         """Return a snapshot of all logs. Its entries are committed to the stores."""
         logs: dict[bytes, LogSnapshot] = {}
-        items = snapshot_logs(self._device.node, self._device.views)
+        items = snapshot_logs(self._device.node, self._policy)
         while step := list(islice(items, _LOGS_PER_STEP)):
             logs.update(step)
             await trio.lowlevel.checkpoint()
@@ -67,7 +68,7 @@ class ChunkSource:
 
     def _log(self, name: ChunkName) -> LogSnapshot | None:
         log = self._device.node.frontier.logs.get(name.log_id)
-        return None if log is None else snapshot_log(log, self._device.views)
+        return None if log is None else snapshot_log(log, self._policy)
 
     async def _read(self, name: ChunkName, work: Callable[[Stores], _Result]) -> _Result:
         return await self._device.read_store(name.log_id, lambda store: work(lambda log_id: store))

@@ -11,17 +11,15 @@ from mesh.core.entry import verify_signature
 from mesh.core.kinds import Lane
 from mesh.courier.capacity import select_chunks
 from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
-from mesh.courier.keyring import Keyring
 from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
-from mesh.courier.priorities import Tier
-from mesh.courier.snapshot import Snapshot, is_settled
+from mesh.courier.policy import Amount, Keys
+from mesh.courier.snapshot import Snapshot, Tier, is_settled
 from mesh.courier.summaries import Destination, Frontiers, Summary
 from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Frontier, LogState
 from mesh.replication.node import Node
-from mesh.views.monitoring.money_at_risk import MoneyAtRisk
 
 ROUND_BYTES_MAX: Final = 1_500_000
 """A plan lists downloads up to this size, because summing up their money means decoding them."""
@@ -51,7 +49,7 @@ class Offer:
     """A chunk to download. It is *open* if it has unsettled money."""
 
     chunk: Chunk
-    money: MoneyAtRisk
+    amount: Amount
     is_urgent: bool
     is_open: bool
     replaces: Sequence[ChunkName]
@@ -95,7 +93,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     take = _offer_first_round(logs, downloads, load.replaces, index, stores)
     money = [name for name in carried if name.log_id in logs and logs[name.log_id].state.genesis.lane is Lane.MONEY]
     straddling = (name for name in money if name.first_seq <= logs[name.log_id].settled_seq < name.last_seq)
-    parts = {name: index.split_money(stores, logs[name.log_id], name) for name in straddling if name in stored}
+    parts = {name: index.split_amount(stores, logs[name.log_id], name) for name in straddling if name in stored}
     return VisitPlan(
         # Key chunks usually begin at seq 1, and unlock the others. Any other order costs one more round.
         want=sorted(
@@ -106,8 +104,8 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         drop=sorted(carried - kept),
         has_more=len(take) < len(downloads) or not is_informed,
         leaves_unsettled=load.leaves_unsettled,
-        settled={name for name in money if is_settled(logs, name) or (name in parts and not parts[name][1].has_money)},
-        partly_settled={name: settled.amount_minor for name, (settled, rest) in parts.items() if rest.has_money},
+        settled={name for name in money if is_settled(logs, name) or (name in parts and not parts[name][1])},
+        partly_settled={name: settled.total for name, (settled, rest) in parts.items() if rest},
     )
 
 
@@ -144,12 +142,12 @@ def _offer_first_round(
         if size >= ROUND_BYTES_MAX:
             break
         size += chunk.size_bytes
-        settled, unsettled = index.split_money(stores, logs[chunk.name.log_id], chunk.name)
-        is_urgent, is_open = tier is Tier.URGENT, unsettled.has_money
-        settled_minor = settled.amount_minor if is_open else 0
+        settled, unsettled = index.split_amount(stores, logs[chunk.name.log_id], chunk.name)
+        is_urgent, is_open = tier is Tier.URGENT, bool(unsettled)
+        settled_minor = settled.total if is_open else 0
         offers.append(Offer(chunk, settled + unsettled, is_urgent, is_open, replaces[chunk.name], settled_minor))
         if tier is Tier.UNSETTLED:
-            open_minor[chunk.name.log_id] += unsettled.amount_minor
+            open_minor[chunk.name.log_id] += unsettled.total
     return sorted(offers, key=lambda offer: (not offer.is_urgent, -open_minor[offer.chunk.name.log_id] * offer.is_open))
 
 
@@ -166,7 +164,7 @@ def read_servable(index: ChunkIndex, stores: Stores, log: LogState, name: ChunkN
 
 
 def store_chunk(
-    name: ChunkName, imported: BatchImported, node: Node, post: Callable[[BatchImported], None], keyring: Keyring
+    name: ChunkName, imported: BatchImported, node: Node, post: Callable[[BatchImported], None], keys: Keys
 ) -> bool:
     """Pass a verified chunk to the node. Return True if it should never be requested again, even if it is not stored.
 
@@ -176,7 +174,7 @@ def store_chunk(
     post(imported)
     if is_admitted and (name.log_id in node.frontier.quarantined or _has_seq_range(node.frontier, name)):
         return True
-    keyring.learn_keys(imported)
+    keys.learn_keys(imported)
     return False
 
 

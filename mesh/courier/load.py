@@ -18,10 +18,9 @@ from itertools import chain
 from typing import Final, TypeAlias
 
 from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
-from mesh.courier.key_chunks import is_key_range, key_chunks
 from mesh.courier.parcels import ChunkName
-from mesh.courier.priorities import CELL_ENTRIES, Queue, Tier, queues_by_tier
-from mesh.courier.snapshot import LogSnapshot, Snapshot
+from mesh.courier.priorities import CELL_ENTRIES, Queue, queues_by_tier
+from mesh.courier.snapshot import LogSnapshot, Snapshot, Tier, is_key_range
 from mesh.courier.summaries import Destination
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.replication.frontier import Segment
@@ -74,7 +73,7 @@ class Load:
         """The number of the stage that selected each download."""
         self._cost_min = budget_bytes // PARCELS_PER_PHONE_MAX + 1
         """Charging at least this much for a chunk also limits their number."""
-        self._key_chunks = {log_id: chunks for log_id, log in logs.items() if (chunks := key_chunks(log))}
+        self._key_chunks = {log_id: chunks for log_id, log in logs.items() if (chunks := log.key_chunks)}
         self._parts: dict[tuple[bytes, int], list[_Part]] = {}
         for name in sorted(carried):
             if name.log_id in logs and not self._is_key_chunk(name):

@@ -4,22 +4,18 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.courier.errands import Errand
 from mesh.courier.exchange import Offer, VisitPlan
 from mesh.courier.load import LOAD_BYTES_MAX
 from mesh.courier.parcels import BadParcel, ChunkName, parse_chunk_name
 from mesh.courier.snapshot import Snapshot
 from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX
-from mesh.entries.courier_pickup import PHONE_ID_BYTES
-from mesh.entries.fields import is_int_in
 from mesh.limits import TIME_MS_MAX, ZONE_CHARS_MAX
 from mesh.shell.system.output import Json
-from mesh.views.night.undelivered import UndeliveredUpdate
 
+_PHONE_ID_BYTES: Final = 8
 _SUMMARY_ID: Final = re.compile(r"[0-9a-f]{32}")
 
 
@@ -47,12 +43,13 @@ def parse_inventory(body: bytes) -> InventoryRequest:
         budget_bytes = inventory.get("budget", LOAD_BYTES_MAX)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise BadParcel("the request must be a JSON object with 'phone', 'names' and optional 'summaries'") from error
-    if len(phone) != PHONE_ID_BYTES or not isinstance(names, list):
-        raise BadParcel(f"'phone' must have {PHONE_ID_BYTES} bytes, and 'names' must be a list")
+    if len(phone) != _PHONE_ID_BYTES or not isinstance(names, list):
+        raise BadParcel(f"'phone' must have {_PHONE_ID_BYTES} bytes, and 'names' must be a list")
     if type(budget_bytes) is not int or budget_bytes < 0:
         raise BadParcel("'budget' must be a number of bytes")
     chunks = {parse_chunk_name(str(name)) for name in names}
-    unix_ms = inventory["unix_ms"] if is_int_in(inventory.get("unix_ms"), 0, TIME_MS_MAX) else None
+    clock = inventory.get("unix_ms")
+    unix_ms = clock if type(clock) is int and 0 <= clock <= TIME_MS_MAX else None
     return InventoryRequest(phone, chunks, zones, visited, min(budget_bytes, LOAD_BYTES_MAX), unix_ms)
 
 
@@ -86,29 +83,11 @@ def _describe_offer(offer: Offer, logs: Snapshot) -> dict[str, Json]:
         "name": str(name),
         "bytes": offer.chunk.size_bytes,
         "bar": logs[name.log_id].state.genesis.certificate.name,
-        "minor": offer.money.amount_minor,
+        "minor": offer.amount.total,
         "safe_minor": offer.settled_minor,
-        "since": offer.money.oldest_ms,
+        "since": offer.amount.oldest_ms,
         "open": offer.is_open,
         "urgent": offer.is_urgent,
         "replaces": [str(replaced) for replaced in offer.replaces],
-    }
-
-
-def describe_errands(
-    errands: Sequence[Errand], undelivered: Iterable[UndeliveredUpdate], zones: Mapping[int, str]
-) -> dict[str, Json]:
-    bars = {bar.name: zones.get(bar.serial) for item in undelivered for bar in item.bars}
-    return {
-        "errands": [_describe_errand(errand) for errand in errands],
-        "unconfirmed": [{"bar": name, "zone": bars[name]} for name in sorted(bars)],
-    }
-
-
-def _describe_errand(errand: Errand) -> dict[str, Json]:
-    return {
-        "id": f"{errand.update.id:016x}",
-        "type": errand.update.type.value,
-        "entries": [{"log": log_id.hex(), "seq": seq} for log_id, seq in errand.update.entries],
-        "stops": [stop._asdict() for stop in errand.stops],
+        **({"order": list(order)} if (order := logs[name.log_id].order) else {}),
     }

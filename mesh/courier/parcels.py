@@ -5,7 +5,7 @@ genesis lets a receiver verify every entry against the venue's root certificate.
 
     name       = LOG "." FIRST "." LAST "." TIP     log id (hex), seqs, first 8 bytes of the last entry's id (hex)
     parcel     = [1, key_id(16), nonce(24), ciphertext]                                   strict CBOR
-    ciphertext = XChaCha20-Poly1305 of [genesis, count, entries] under the key that mesh.courier.keyring chooses;
+    ciphertext = XChaCha20-Poly1305 of [genesis, count, entries] under the key that the keyring chooses;
                  associated data: "tapmesh/parcel/1" || venue_id(32) || name
 """
 

@@ -1,9 +1,9 @@
 "use strict";
 // The courier page: exchanges encrypted log chunks with whichever device is in range. The device
-// (mesh/courier/server.py) plans each exchange, so the phone needs no key. See docs/spec/bundle.md.
+// (mesh/courier/endpoints.py) plans each exchange, so the phone needs no key. See docs/spec/bundle.md.
 
 const PROBE_TIMEOUT_MS = 1500, IDLE_TIMEOUT_MS = 3000, PROCESSING_TIMEOUT_MS = 10000, POLL_CONNECTED_MS = 1000, POLL_SEARCHING_MS = 500;
-const SUMMARY_INTERVAL_MS = 30000, FILE_NOTICE_MS = 60000;
+const FILE_NOTICE_MS = 60000;
 const PAUSE_PER_PLAN_TIME = 4; // A phone that stays at a busy device takes at most a fifth of its time.
 const NAMES_MAX = 14000; // These fit into one request. An overfull phone lists the rest after it has dropped some.
 const OLDER_NAMES_MAX = 4096, OLDER_LOAD_BYTES = 20e6; // For devices that know neither summaries nor the budget.
@@ -142,19 +142,6 @@ async function runTransfers(direction, transfer) {
     transfers.shift();
   }
   return count;
-}
-
-// A ledger restore withdraws acknowledgements, so settled money can become open again. A bar can only tell once it has
-// everything on this phone: until then it may just lack the acknowledgement.
-function markSettled(plan) {
-  const safe = new Set(plan.safe), isInformed = here.forwards || !plan.want.length;
-  return markAll([...carried.values()], (chunk) => {
-    if (safe.has(chunk.name)) return { open: false, safe: true };
-    const safeMinor = plan.partly_safe?.[chunk.name] ?? 0;
-    if (isInformed && hasMoney(chunk) && !chunk.open) return { open: true, safe: false, gate: false, safeMinor };
-    const isCorrection = safeMinor > (chunk.safeMinor ?? 0) || (isInformed && plan.partly_safe);
-    return chunk.open && isCorrection ? { safeMinor } : null;
-  });
 }
 
 function dropChunks(names) {

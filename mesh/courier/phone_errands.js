@@ -62,15 +62,3 @@ function destinations() {
   }
   return [...byName].sort(([a, first], [b, second]) => second.length - first.length || a.localeCompare(b));
 }
-
-function describeUpdates(some) {
-  const count = some.length, isUniform = some.every(({ type }) => type === some[0].type);
-  const [one, many] = new Map([
-    ["block", [_("1 blocked wristband"), _("{count} blocked wristbands", { count })]],
-    ["reissue", [_("1 replaced wristband"), _("{count} replaced wristbands", { count })]],
-    ["revocation", [_("1 revoked device"), _("{count} revoked devices", { count })]],
-    ["fork", [_("1 untrusted device"), _("{count} untrusted devices", { count })]],
-    ["decision", [_("1 manager's decision"), _("{count} manager's decisions", { count })]],
-  ]).get(isUniform && some[0].type) ?? [_("1 update"), _("{count} updates", { count })];
-  return count === 1 ? one : many;
-}

@@ -3,7 +3,7 @@
 // Everything is written to IndexedDB. What does not fit there stays in memory for as long as the page is open.
 
 const MEMORY_BYTES_MAX = 25e6;
-const SUMMARIES_MAX = 32, SUMMARY_AGE_MS_MAX = 12 * 3600 * 1000;
+const SUMMARIES_MAX = 32;
 const CHUNK_NAME = /^[0-9a-f]{32}\.(0|[1-9]\d{0,9})\.(0|[1-9]\d{0,9})\.[0-9a-f]{16}$/;
 
 // --- IndexedDB. "pieces" has chunk metadata, "parcels" the ciphertexts, "about" the phone id, event and summaries ------
@@ -83,7 +83,6 @@ async function openVenue(id) {
 }
 
 const getParcel = async (name) => inMemory.get(name) ?? get("parcels", [venue, name]);
-const isVital = (chunk) => Boolean(chunk.urgent || chunk.open);
 const writeChunk = (chunk, parcel) => tryWrite((table) => {
   table("pieces").put(chunk, [chunk.venue, chunk.name]);
   table("parcels").put(parcel, [chunk.venue, chunk.name]);

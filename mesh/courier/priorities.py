@@ -3,6 +3,7 @@
 Every range of a log belongs to a :class:`Tier`. Within a tier, each author has a queue of ranges:
 
 * Unsettled money goes oldest first, because the ledger acknowledges a log from its beginning.
+* So do logs to which the policy gives an `order`.
 * Everything else goes newest first: recent taps expose clones, and recent acknowledgements supersede older ones. The
   destination stores such a range as a detached segment, which later visits extend backwards until the gap closes.
 * A node keeps only a few branches of a log. Once the destination has `DETACHED_MAX` detached segments, its gaps are
@@ -12,17 +13,12 @@ Every range of a log belongs to a :class:`Tier`. Within a tier, each author has 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from enum import IntEnum, auto
 from typing import Final, TypeAlias
 
-from mesh.core.kinds import Lane, Role
-from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
-from mesh.courier.key_chunks import is_manager_log
-from mesh.courier.snapshot import LogSnapshot, Snapshot
+from mesh.courier.snapshot import LogSnapshot, Snapshot, Tier
 from mesh.courier.summaries import Destination
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication.frontier import Segment
-from mesh.views.monitoring.priority_entries import KEY_KINDS, URGENT_KINDS
 
 CELL_ENTRIES: Final = 128
 """No range crosses a multiple of this seq, so that different devices cut a log at the same places."""
@@ -31,53 +27,24 @@ DETACHED_MAX: Final = BRANCHES_PER_LOG_MAX // 2
 Queue: TypeAlias = Iterator[tuple[LogSnapshot, Segment]]
 
 
-class Tier(IntEnum):
-    """The priority classes of a phone's load, most urgent first."""
-
-    URGENT = auto()
-    """Revocations, key rotations, proofs, decisions, and the taps that block a wristband."""
-    UNSETTLED = auto()
-    CONFIGURATION = auto()
-    """Managers' control logs."""
-    TAPS = auto()
-    """Settled money."""
-    ACKNOWLEDGEMENTS = auto()
-    CONTROL = auto()
-    TELEMETRY = auto()
-    SUSPECT = auto()
-    """All logs of revoked and over-quota authors."""
-
-
 def queues_by_tier(logs: Snapshot, destination: Destination) -> dict[Tier, list[Queue]]:
     """Return the queues of the ranges that the destination lacks, one per tier and author. They are lazy."""
     grouped: dict[Tier, dict[int, list[LogSnapshot]]] = {tier: {} for tier in Tier}
     for log_id, gaps in destination.missing.items():
         log = logs[log_id]
-        tiers = [tier := _tier_of(log)]
+        tiers = [tier := Tier.SUSPECT if log.is_suspect else log.tier]
         if tier is Tier.TAPS and any(gap.last_seq > log.settled_seq for gap in gaps):
             tiers.append(Tier.UNSETTLED)
-        if _urgent_seqs(log):
+        if log.urgent_seqs:
             tiers.append(Tier.URGENT)
         for tier in tiers:
             grouped[tier].setdefault(log.author, []).append(log)
     return {tier: [_queue(tier, own, destination) for own in authors.values()] for tier, authors in grouped.items()}
 
 
-def _tier_of(log: LogSnapshot) -> Tier:
-    genesis = log.state.genesis
-    if log.is_suspect:
-        return Tier.SUSPECT
-    if genesis.lane is not Lane.CONTROL:
-        return Tier.TAPS if genesis.lane is Lane.MONEY else Tier.TELEMETRY
-    # A gateway of an older release writes its acknowledgements to its only control log.
-    is_older_gateway = Role.GATEWAY in genesis.certificate.roles and not has_flag(genesis, LogFlag.READS_ACK_BATCHES)
-    if is_older_gateway or is_acknowledgement_log(genesis):
-        return Tier.ACKNOWLEDGEMENTS
-    return Tier.CONFIGURATION if is_manager_log(genesis) else Tier.CONTROL
-
-
 def _queue(tier: Tier, logs: list[LogSnapshot], destination: Destination) -> Queue:
-    for log in sorted(logs, key=lambda log: log.state.genesis.time_ms, reverse=tier is not Tier.UNSETTLED):
+    sign = 1 if tier is Tier.UNSETTLED else -1
+    for log in sorted(logs, key=lambda log: log.order or (sign * log.state.genesis.time_ms,)):
         gaps, room = destination.missing[log.state.log_id], DETACHED_MAX - destination.detached[log.state.log_id]
         for segment in _ordered_ranges(tier, log, sorted(gaps, key=lambda gap: -gap.last_seq), room):
             yield log, segment
@@ -85,6 +52,8 @@ def _queue(tier: Tier, logs: list[LogSnapshot], destination: Destination) -> Que
 
 def _ordered_ranges(tier: Tier, log: LogSnapshot, gaps: list[Segment], room: int) -> Iterator[Segment]:
     """Order a log's ranges. `gaps` is newest first, and the destination has `room` for more detached segments."""
+    if log.order:
+        return _cells(reversed(gaps))
     if tier is Tier.URGENT:
         return _cells(_urgent_ranges(log, gaps, room))
     if tier is Tier.UNSETTLED:
@@ -94,16 +63,9 @@ def _ordered_ranges(tier: Tier, log: LogSnapshot, gaps: list[Segment], room: int
     return _cells(gaps, backwards=room > 0)
 
 
-def _urgent_seqs(log: LogSnapshot) -> list[int]:
-    if log.state.genesis.lane is Lane.MONEY:
-        return sorted(log.urgent_seqs)
-    kinds = URGENT_KINDS - KEY_KINDS if is_manager_log(log.state.genesis) else URGENT_KINDS  # Key chunks have the rest.
-    return [] if log.is_suspect else [entry.seq for entry in log.priority_entries if entry.kind in kinds]
-
-
 def _urgent_ranges(log: LogSnapshot, gaps: list[Segment], room: int) -> Iterator[Segment]:
     """Yield ranges that have urgent entries, newest first. Nearby entries share a range, to save detached segments."""
-    seqs = _urgent_seqs(log)
+    seqs = sorted(log.urgent_seqs)
     for gap in gaps:
         ranges = [[gap.first_seq, gap.first_seq - 1]]
         for seq in (seq for seq in seqs if gap.first_seq <= seq <= gap.last_seq):

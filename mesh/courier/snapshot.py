@@ -2,16 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from enum import IntEnum, auto
 from itertools import pairwise
 from typing import TypeAlias
 
 from mesh.courier.parcels import ChunkName
-from mesh.replication.frontier import Branch, LogState
-from mesh.replication.node import Node
-from mesh.views.device_views import DeviceViews
-from mesh.views.monitoring.priority_entries import PriorityEntry
+from mesh.replication.frontier import LogState, Segment
+
+
+class Tier(IntEnum):
+    """The priority classes of a phone's load, most urgent first."""
+
+    URGENT = auto()
+    """Revocations, key rotations, proofs, decisions, and the taps that block a wristband."""
+    UNSETTLED = auto()
+    BACKLOG = auto()
+    """Entries that no ledger acknowledges, and that must arrive in the order written."""
+    CONFIGURATION = auto()
+    """Managers' control logs."""
+    TAPS = auto()
+    """Settled money."""
+    ACKNOWLEDGEMENTS = auto()
+    CONTROL = auto()
+    TELEMETRY = auto()
+    SUSPECT = auto()
+    """All logs of revoked and over-quota authors."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyChunk:
+    """A range that also travels on its own, because a device can decrypt it without the current key."""
+
+    segment: Segment
+    is_urgent: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,12 +44,15 @@ class LogSnapshot:
     """One log's branches, and the facts that determine its priority."""
 
     state: LogState
+    tier: Tier = Tier.BACKLOG
     settled_seq: int = -1
     is_suspect: bool = False
     """True if the author is revoked or over quota."""
-    priority_entries: tuple[PriorityEntry, ...] = ()
+    key_chunks: Sequence[KeyChunk] = ()
     urgent_seqs: frozenset[int] = frozenset()
-    """The entries of updates that a zone still lacks (:mod:`mesh.courier.errands`)."""
+    """The entries that overtake the rest of the log."""
+    order: tuple[int, ...] = ()
+    """The sort key among its author's logs, if they must arrive oldest first."""
 
     @property
     def author(self) -> int:
@@ -35,26 +63,9 @@ Snapshot: TypeAlias = Mapping[bytes, LogSnapshot]
 """All logs of a device, by id."""
 
 
-def snapshot_logs(node: Node, views: DeviceViews) -> Iterator[tuple[bytes, LogSnapshot]]:
-    """Yield the items of a `Snapshot`. The node and the views may change between items."""
-    suspects = {*node.revocations.serials(), *(usage.device.serial for usage in node.quotas.all() if usage.is_exceeded)}
-    for log in list(node.frontier.logs.values()):
-        yield log.log_id, snapshot_log(log, views, suspects)
-
-
-def snapshot_log(log: LogState, views: DeviceViews, suspects: Collection[int] = ()) -> LogSnapshot:
-    branches = {
-        number: Branch(number, branch.from_seq, branch.prev, branch.head, branch.parent, branch.attached)
-        for number, branch in log.branches.items()
-    }
-    with views.changing:
-        views.receipts.verify(log.log_id)
-        return LogSnapshot(
-            LogState(log.log_id, log.genesis, branches),
-            views.receipts.safe_seq(log.log_id),
-            log.genesis.certificate.serial in suspects,
-            views.priority_entries.of(log.log_id),
-        )
+def is_key_range(chunks: Iterable[KeyChunk], first_seq: int, last_seq: int) -> bool:
+    """Return True if the range is one of these key chunks, or an earlier version of one."""
+    return any(chunk.segment.first_seq == first_seq and last_seq <= chunk.segment.last_seq for chunk in chunks)
 
 
 def is_settled(logs: Snapshot, name: ChunkName) -> bool:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from mesh.courier.poster import render_poster
+from mesh.courier.payments.poster import render_poster
 from mesh.shell.service.program import ACCESS_POINT
 from mesh.translations import LANGUAGES, load_catalogue
 from reader.board.machine import BoardError, Machine

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from mesh.courier.cli import courier
-from mesh.courier.poster import BadAccessPointConfig, render_poster
+from mesh.courier.payments.cli import courier
+from mesh.courier.payments.poster import BadAccessPointConfig, render_poster
 from mesh.shell.service.program import ACCESS_POINT
 from tests.support.deadline import DEADLINE_S
 from tests.support.network.lan import INTERFACE, Host, Lan

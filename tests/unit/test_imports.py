@@ -368,8 +368,11 @@ def reachable_from(roots):
     return importers
 
 
-def test_node_network_and_stores_import_no_payment_code():
-    importers = reachable_from(REPLICATION)
+def test_node_network_stores_and_courier_import_no_payment_code():
+    courier = (f"mesh.courier.{path.stem}" for path in (TREE / "mesh/courier").glob("*.py"))
+    reachable = reachable_from((*REPLICATION, *courier))
+    # Babel parses the courier page's translations, once a phone asks for them.
+    importers = {name: by for name, by in reachable.items() if not covers("babel.messages", name) and name != "babel"}
     assert {module: importer for module, importer in importers.items() if covered(PAYMENT_MODULES, module)} == {}
     assert all(any(covers(root, module) for module in SOURCES) for root in REPLICATION)
 

@@ -18,10 +18,11 @@ from typing import Final, Protocol
 
 from mesh.courier.chunk_index import ChunkIndex
 from mesh.courier.exchange import DeviceState, Inventory, Offer, VisitPlan, plan_visit, read_servable, store_chunk
-from mesh.courier.key_chunks import is_key_range, key_chunks
-from mesh.courier.keyring import Keyring
 from mesh.courier.parcels import ChunkName, UnknownKey
-from mesh.courier.snapshot import Snapshot, snapshot_log, snapshot_logs
+from mesh.courier.payments.keyring import Keyring
+from mesh.courier.payments.policy import PaymentPolicy
+from mesh.courier.policy import snapshot_log, snapshot_logs
+from mesh.courier.snapshot import Snapshot, is_key_range
 from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX, Frontiers, Summary
 from mesh.errors import PeerError
 from mesh.testing.scenario import Scenario
@@ -45,13 +46,14 @@ class CarriedChunk:
 
 
 class SimChunkServer:
-    """Serves phones from a simulated process, like `mesh.courier.server` and `mesh.courier.chunk_source`."""
+    """Serves phones from a simulated process, like `mesh.courier.endpoints` and `mesh.courier.chunk_source`."""
 
     def __init__(self, process: SimProcess, rng: Random) -> None:
         self.process = process
         seed = process.enrolled.link_key.private_bytes_raw()
         self._keyring = Keyring(process.views, process.root, process.enrolled.certificate, seed, rng.randbytes)
-        self._index = ChunkIndex()
+        self._policy = PaymentPolicy(process.views, self._keyring)
+        self._index = ChunkIndex(self._policy.amount_at_risk)
 
     @property
     def state(self) -> bytes:
@@ -68,7 +70,7 @@ class SimChunkServer:
         return Summary(self.process.node.zone, Frontiers(self._snapshot()).summary())
 
     def _snapshot(self) -> Snapshot:
-        return dict(snapshot_logs(self.process.node, self.process.views))
+        return dict(snapshot_logs(self.process.node, self._policy))
 
     def is_settled(self, name: ChunkName) -> bool:
         return self.process.views.receipts.covers(name.log_id, name.last_seq)
@@ -79,7 +81,7 @@ class SimChunkServer:
         entries = None if log is None else read_servable(self._index, self.process.store_of, log, name)
         if log is None or entries is None:
             return None
-        is_key_chunk = is_key_range(key_chunks(snapshot_log(log, self.process.views)), name.first_seq, name.last_seq)
+        is_key_chunk = is_key_range(snapshot_log(log, self._policy).key_chunks, name.first_seq, name.last_seq)
         encrypt = self._keyring.encryptor(name, log.genesis, entries, is_key_chunk=is_key_chunk)
         return None if encrypt is None else encrypt()
 
@@ -218,7 +220,7 @@ class SimPhone:
         for name in plan.drop:
             del self._chunks[name]
         for name, carried in self._chunks.items():
-            if carried.offer.money.has_money and (server.is_settled(name) or not plan.want):
+            if carried.offer.amount and (server.is_settled(name) or not plan.want):
                 carried.is_unsettled = not server.is_settled(name)
         self._uploads.extend(sorted(plan.want, key=self._urgency))
         self._downloads.extend(plan.take)
@@ -276,7 +278,7 @@ class SimPhone:
         if encrypted is not None:
             # Check durable-before-visible as on a link. The count is 0 because phones do not add to redundancy.
             self._world.on_batch_sent(server.process.name, self.name, name.log_id, name.last_seq, 0)
-            is_unsettled = offer.money.has_money and not server.is_settled(name)
+            is_unsettled = bool(offer.amount) and not server.is_settled(name)
             self._chunks[name] = CarriedChunk(encrypted, offer, is_unsettled)
             for replaced in offer.replaces:
                 self._chunks.pop(replaced, None)

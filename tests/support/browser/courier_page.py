@@ -5,9 +5,8 @@ import re
 
 import trio
 
+from mesh.courier.endpoints import load_page
 from mesh.courier.page_catalogue import CATALOGUE_PATH, PageCatalogues
-from mesh.courier.server import FILES
-from mesh.web.pages import SHARED_FILES, load_files
 
 LOG = "ab" * 16
 SALES = {
@@ -22,7 +21,7 @@ SALES = {
 
 def open_courier_page(browser, directory, language="en"):
     """Open the page from files in `directory`, as a device serves it to a browser with this language."""
-    served = load_files("mesh.courier", FILES) | load_files("mesh.web", SHARED_FILES)
+    served = load_page("mesh.courier.payments")
     served[CATALOGUE_PATH] = trio.run(PageCatalogues(served.values(), {}).respond, language)
     html = re.sub(rb'(src|href)="/', rb'\1="', served.pop("/").body)
     (directory / "phone.html").write_bytes(html)

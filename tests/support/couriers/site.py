@@ -11,7 +11,7 @@ import trio
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier.load import LOAD_BYTES_MAX
-from mesh.courier.server import PhoneServer
+from mesh.courier.payments.server import PhoneServer
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.office.revoke import revoke, rotate_bundle_key

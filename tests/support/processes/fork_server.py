@@ -41,7 +41,7 @@ _DEFERRED_IMPORTS = {
     "gateway.settlement.opening": ("gateway.settlement.postgres.store",),
     "mesh.cli": ("mesh.commands.settings",),
     "mesh.commands.night": ("mesh.shell.service.night_archive",),
-    "reader.cli": ("reader.program.run", "mesh.courier.exchange"),
+    "reader.cli": ("reader.program.run", "mesh.courier.payments.policy", "mesh.courier.exchange"),
     "reader.cli_stall": ("reader.program.run", "reader.program.stall_setup"),
     "reader.cli_wristband": ("reader.chips.emulator",),
 }

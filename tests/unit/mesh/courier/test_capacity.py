@@ -8,6 +8,7 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import capacity
 from mesh.courier.parcels import ChunkName
+from mesh.courier.payments.key_chunks import key_chunks
 from mesh.courier.snapshot import LogSnapshot
 from mesh.limits import PARCELS_PER_PHONE_MAX as LIMIT
 from mesh.replication.frontier import Frontier
@@ -22,11 +23,11 @@ def test_capacity_is_shared_fairly_and_revoked_authors_come_last():
     flooder, busy, quiet = (venue.device(name, Role.READER) for name in ("flooder", "busy", "quiet"))
     logs = {}
 
-    def chunks(log, count, **facts):
+    def chunks(log, count, priority_entries=(), **facts):
         frontier, batch = Frontier(), validate_batch(log.log_id, log.entries)
         state = frontier.open_log(log.log_id, parse_genesis(log.entries[0], venue.root))
         frontier.add_branch(batch, None, attached=True)
-        logs[log.log_id] = LogSnapshot(state, **facts)
+        logs[log.log_id] = LogSnapshot(state, key_chunks=key_chunks(state, priority_entries), **facts)
         return [ChunkName(log.log_id, 512 * at, 512 * at + 511, bytes(8)) for at in range(count)]
 
     flood, few = chunks(LogWriter(flooder), 6000), chunks(LogWriter(quiet), 10)

@@ -5,8 +5,8 @@ import pytest
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import exchange
-from mesh.courier.keyring import Keyring
 from mesh.courier.parcels import parse_chunk_name
+from mesh.courier.payments.keyring import Keyring
 from mesh.courier.priorities import CELL_ENTRIES
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication.events import BatchImported

@@ -2,7 +2,7 @@
 
 from mesh.core.tables import Tables
 from mesh.courier.parcels import ChunkName
-from mesh.courier.pickups import PickupQueue
+from mesh.courier.payments.pickups import PickupQueue
 from mesh.entries.courier_pickup import Pickup, encode_pickup
 from mesh.limits import CARRIED_LOGS_MAX, CARRYING_PHONES_MAX
 from mesh.views.monitoring.couriers import PhoneInTransit, PickupsView

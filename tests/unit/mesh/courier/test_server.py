@@ -14,12 +14,12 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.courier.endpoints import REQUEST_BYTES_MAX, load_page
 from mesh.courier.page_catalogue import PageCatalogues
-from mesh.courier.server import FILES, REQUEST_BYTES_MAX, PhoneServer
+from mesh.courier.payments.server import PhoneServer
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.service.program import Program
-from mesh.web.pages import load_files
 from tests.support.factory import LogWriter, Wristband
 from tests.support.network.http_clients import ask
 from tests.support.processes.nodes import Enrolled, own_venue
@@ -84,7 +84,7 @@ async def test_page_gets_only_its_own_messages_in_the_browsers_language(server, 
 
 
 async def test_venues_own_file_serves_phones_whose_language_is_not_shipped():
-    catalogues = PageCatalogues(load_files("mesh.courier", FILES).values(), {"ARRIVED": "AANGEKOMEN"})
+    catalogues = PageCatalogues(load_page("mesh.courier.payments").values(), {"ARRIVED": "AANGEKOMEN"})
     assert b"AANGEKOMEN" in (await catalogues.respond("nl-NL,nl;q=0.9,en;q=0.8")).body
     assert b"AANGEKOMEN" not in (await catalogues.respond("en-GB")).body
 

@@ -3,7 +3,7 @@
 Chunks are normally encrypted under the current *bundle key*, a venue-wide symmetric key that managers distribute in
 per-device sealed boxes and rotate after a revocation. There are three exceptions (docs/spec/bundle.md):
 
-* A key chunk (:mod:`mesh.courier.key_chunks`) uses the *bootstrap key*, which every device derives from the venue
+* A key chunk (:mod:`.key_chunks`) uses the *bootstrap key*, which every device derives from the venue
   configuration, so that a device can catch up on any number of rotations. A revoked device can decrypt it too, but
   finds only certificates, revocations and other devices' boxes.
 * An ordinary chunk with a rotation and nothing confidential uses the previous bundle key. Older releases do not know
@@ -28,8 +28,8 @@ from mesh.core.chain import Genesis, encode_batch
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind
 from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, is_envelope, make_envelope_key, unwrap
-from mesh.courier.key_chunks import is_manager_log
 from mesh.courier.parcels import NONCE_BYTES, ChunkName, decrypt_chunk, encrypt_chunk
+from mesh.courier.payments.key_chunks import is_manager_log
 from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
 from mesh.views.device_views import DeviceViews

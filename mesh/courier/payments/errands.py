@@ -11,7 +11,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from mesh.courier.snapshot import Snapshot
+from mesh.courier.snapshot import Snapshot, Tier
+from mesh.shell.system.output import Json
 from mesh.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.views.night.undelivered import UndeliveredUpdate
 
@@ -54,11 +55,32 @@ def plan_errands(
 
 
 def prioritise(logs: Snapshot, errands: Sequence[Errand]) -> Snapshot:
-    """Return the snapshot with the errands' entries marked as urgent."""
+    """Return the snapshot with the errands' taps marked as urgent. The policy marks their control entries."""
     seqs: defaultdict[bytes, set[int]] = defaultdict(set)
     for log_id, seq in (entry for errand in errands for entry in errand.update.entries):
         seqs[log_id].add(seq)
     marked = {
-        log_id: replace(logs[log_id], urgent_seqs=frozenset(seqs[log_id])) for log_id in seqs.keys() & logs.keys()
+        log_id: replace(logs[log_id], urgent_seqs=frozenset(seqs[log_id]))
+        for log_id in seqs.keys() & logs.keys()
+        if logs[log_id].tier is Tier.TAPS
     }
     return {**logs, **marked}
+
+
+def describe_errands(
+    errands: Sequence[Errand], undelivered: Iterable[UndeliveredUpdate], zones: Mapping[int, str]
+) -> dict[str, Json]:
+    bars = {bar.name: zones.get(bar.serial) for item in undelivered for bar in item.bars}
+    return {
+        "errands": [_describe_errand(errand) for errand in errands],
+        "unconfirmed": [{"bar": name, "zone": bars[name]} for name in sorted(bars)],
+    }
+
+
+def _describe_errand(errand: Errand) -> dict[str, Json]:
+    return {
+        "id": f"{errand.update.id:016x}",
+        "type": errand.update.type.value,
+        "entries": [{"log": log_id.hex(), "seq": seq} for log_id, seq in errand.update.entries],
+        "stops": [stop._asdict() for stop in errand.stops],
+    }

@@ -1,32 +1,20 @@
 """Key chunks: consecutive entries of a manager's control log that distribute keys, certificates and revocations.
 
-A device can decrypt them without the current bundle key (:mod:`mesh.courier.keyring`). Their entries also travel in
+A device can decrypt them without the current bundle key (:mod:`.keyring`). Their entries also travel in
 ordinary chunks, because older releases cannot decrypt key chunks.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier.chunk_index import ENTRY_HEAD_BYTES
-from mesh.courier.snapshot import LogSnapshot
+from mesh.courier.snapshot import KeyChunk
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
-from mesh.replication.frontier import Segment
+from mesh.replication.frontier import LogState, Segment
 from mesh.views.monitoring.priority_entries import KEY_KINDS, PriorityEntry
-
-
-@dataclass(frozen=True, slots=True)
-class KeyChunk:
-    segment: Segment
-    kinds: frozenset[int]
-
-    @property
-    def is_urgent(self) -> bool:
-        """True for a revocation or a key rotation, but not for an enrolment."""
-        has_keys = not self.kinds.isdisjoint({Kind.BUNDLE_KEY, Kind.CHIP_KEY})
-        return Kind.REVOCATION in self.kinds or (has_keys and Kind.DEVICE not in self.kinds)
 
 
 def is_manager_log(genesis: Genesis) -> bool:
@@ -34,21 +22,22 @@ def is_manager_log(genesis: Genesis) -> bool:
     return genesis.lane is Lane.CONTROL and Role.MANAGER in genesis.certificate.roles
 
 
-def key_chunks(log: LogSnapshot) -> list[KeyChunk]:
+def key_chunks(log: LogState, priority_entries: Sequence[PriorityEntry]) -> list[KeyChunk]:
     """Return the key chunks on all branches of a log."""
-    if not log.priority_entries or not is_manager_log(log.state.genesis):
+    if not priority_entries or not is_manager_log(log.genesis):
         return []
-    entries = list({entry.seq: entry for entry in log.priority_entries if entry.kind in KEY_KINDS}.values())
+    entries = list({entry.seq: entry for entry in priority_entries if entry.kind in KEY_KINDS}.values())
     return [
-        KeyChunk(Segment(branch.number, group[0].seq, group[-1].seq), frozenset(entry.kind for entry in group))
-        for branch in log.state.branches.values()
+        KeyChunk(Segment(branch.number, group[0].seq, group[-1].seq), _is_urgent({entry.kind for entry in group}))
+        for branch in log.branches.values()
         for group in _consecutive([entry for entry in entries if branch.from_seq <= entry.seq <= branch.head.seq])
     ]
 
 
-def is_key_range(chunks: list[KeyChunk], first_seq: int, last_seq: int) -> bool:
-    """Return True if the range is one of these key chunks, or an earlier version of one."""
-    return any(chunk.segment.first_seq == first_seq and last_seq <= chunk.segment.last_seq for chunk in chunks)
+def _is_urgent(kinds: set[int]) -> bool:
+    """Return True for a revocation or a key rotation, but not for an enrolment."""
+    has_keys = not kinds.isdisjoint({Kind.BUNDLE_KEY, Kind.CHIP_KEY})
+    return Kind.REVOCATION in kinds or (has_keys and Kind.DEVICE not in kinds)
 
 
 def _consecutive(entries: list[PriorityEntry]) -> list[list[PriorityEntry]]:

@@ -53,7 +53,7 @@ def poster_command(settings: Path, out: Path, texts: str) -> None:
 
     SETTINGS is the hostapd.conf of the bars' access points, which supplies the network name and password.
     """
-    from mesh.courier.poster import render_poster  # noqa: PLC0415
+    from mesh.courier.payments.poster import render_poster  # noqa: PLC0415
 
     with exit_on_error():
         text = read_text_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings")
