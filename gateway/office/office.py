@@ -67,7 +67,7 @@ class Office:
         with self._opening:
             if self.is_open or not is_venue(self.venue):
                 return
-            self._resources.enter_context(share_directory(self.venue / MANAGER_DIRECTORY))
+            self._resources.enter_context(share_directory(self.venue / MANAGER_DIRECTORY, "'tapmesh office'"))
             self._start_thread(trio.run, self._run_until_stopped, self.sync.run)
             self._start_thread(trio.run, self._run_until_stopped, self.joining.run)
             self._start_thread(self.loader.run)

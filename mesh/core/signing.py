@@ -24,8 +24,8 @@ from mesh.errors import LocalError
 from mesh.limits import LOGS_PER_SIGNER_MAX
 
 _ADVICE: Final = (
-    "Nothing was signed, and earlier signatures remain valid. Restart the program: it opens new logs and completes "
-    "any interrupted tap from its stored intent. This is a bug, so please report it"
+    "Nothing was signed, and earlier signatures remain valid. Restart the program: it opens new logs and recovers "
+    "from its stores. This is a bug, so please report it"
 )
 
 
@@ -146,12 +146,12 @@ class EquivocationGuard:
         if head is None:
             raise NotOurLog(
                 f"refusing to continue log {log_id.hex()}, which this process did not open. Another process "
-                f"or a cloned device may have extended it, and a fork would make later sales untrusted. {_ADVICE}"
+                f"or a cloned device may have extended it, and a fork would make later entries untrusted. {_ADVICE}"
             )
         if seq <= head.seq:
             raise SeqAlreadySigned(
                 f"refusing to sign seq {seq} of log {log_id.hex()} again, after seq {head.seq}. That would fork it "
-                f"and make later sales untrusted. {_ADVICE}"
+                f"and make later entries untrusted. {_ADVICE}"
             )
         if seq > head.seq + 1:
             raise SeqSkipped(

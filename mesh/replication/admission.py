@@ -75,7 +75,7 @@ class Admission:
             self._reported.add(report)
             self._limited.add(device.serial)
             self.version += 1
-            effects.append(Note(f"{usage.problem()}. {usage.advice()}"))
+            effects.append(Note(f"{device.name} is over its quota, so the excess is refused", usage))
             for lane in Lane:
                 for other in self.quotas.usage(device, lane).logs:
                     self._frontier.quarantine(other)

@@ -12,6 +12,7 @@ from typing import TypeAlias
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
+from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
 from mesh.limits import HOPS_MAX
 from mesh.replication.contacts import Contact
@@ -285,6 +286,8 @@ class Note:
     """A diagnostic message for the operator."""
 
     text: str
+    usage: Usage | None = None
+    """The lane that is over its quota, if that is the subject."""
 
 
 Effect: TypeAlias = (

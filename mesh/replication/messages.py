@@ -330,7 +330,7 @@ def _hello(fields: Sequence[object]) -> Hello:
         ):
             return Hello(_id(venue_id), zone, _id(digest), _count(version), _short_digest(quarantine_digest))
         case _:
-            raise BadMessage("a hello must be [0, version, venue id, zone, digest, quarantine digest]")
+            raise BadMessage("a hello must be [0, version, mesh id, zone, digest, quarantine digest]")
 
 
 def _bytes(value: object, length: int) -> bytes:

@@ -124,7 +124,7 @@ class Session:
         if next_state is None:
             raise UnexpectedMessage(f"a {type(message).__name__} is not allowed while the link is {self.state.name}")
         if isinstance(message, messages.Hello) and message.venue_id != self._venue_id:
-            raise WrongVenue("the peer belongs to another venue (or to last year's)")
+            raise WrongVenue("the peer belongs to another mesh")
         self.state = next_state
 
     @property

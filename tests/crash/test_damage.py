@@ -13,6 +13,8 @@ import apsw
 import pytest
 import trio
 
+from mesh.advice import use_advice
+from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
@@ -120,7 +122,8 @@ class Bar:
             async with open_device(self.directory) as device:
                 return device.entries_held
 
-        return trio.run(work)
+        with use_advice(PAYMENT_ADVICE):
+            return trio.run(work)
 
     def damage(self, name: str) -> bytes:
         path = self.directory / name
@@ -135,7 +138,7 @@ def test_damaged_replica_is_reported_with_advice_and_not_replaced(tmp_path: Path
     content = bar.damage(REPLICA)
     for _ in range(2):
         with pytest.raises(
-            StoreDamaged, match=r"replica\.db .*none of this device's own sales.*tapmesh device set-aside --dir"
+            StoreDamaged, match=r"replica\.db .*none of this device's own entries.*tapmesh device set-aside --dir"
         ):
             bar.start()
     assert (bar.directory / REPLICA).read_bytes() == content
@@ -235,7 +238,7 @@ async def test_running_device_is_not_quarantined(tmp_path: Path) -> None:
 def test_damaged_own_store_is_named_and_never_replaced(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     content = bar.damage(OWN)
-    with pytest.raises(StoreDamaged, match=r"own\.db .*this device's sales.*never replaced"):
+    with pytest.raises(StoreDamaged, match=r"own\.db .*this device's own entries.*never replaced"):
         bar.start()
     with pytest.raises(NothingToQuarantine):
         quarantine_replica(bar.directory, bar.root)

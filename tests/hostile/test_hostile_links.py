@@ -76,7 +76,7 @@ async def test_device_of_another_venue_is_not_let_in(tmp_path: Path) -> None:
         context.verify_mode = ssl.CERT_NONE  # The attacker accepts any server.
         raw = RawLink(await at.tls(context), stranger)
         await raw.send(hello(at.venue))
-        await at.wait_for_log("certificate was not issued by this venue")
+        await at.wait_for_log("certificate is not trusted")
         await at.expect_unharmed()
 
 
@@ -95,7 +95,7 @@ _BEFORE_HELLO = {
         messages.encode_message(messages.Digest(bytes(32))),
         "Digest is not allowed while the link is EXPECT_HELLO",
     ),
-    "hello of another venue": (hello(Venue("Last year")), "belongs to another venue"),
+    "hello of another venue": (hello(Venue("Last year")), "belongs to another mesh"),
     "hello of a later version": (hello(Venue(), version=4), "speaks version 4 of the protocol, we speak 3"),
 }
 _AFTER_HELLO = {

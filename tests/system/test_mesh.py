@@ -121,7 +121,7 @@ def test_device_of_another_venue_is_refused_and_gets_nothing(tmp_path: Path) -> 
         port = a.until("ready")["port"]
         with stranger.node("--peer", f"127.0.0.1:{port}") as s:
             until_note(a, "refused")
-            text = until_note(s, "not issued by this venue")
+            text = until_note(s, "certificate is not trusted")
             assert "refused" in text
             assert status(s)["entries"] == 0
         assert status(a)["links"] == []

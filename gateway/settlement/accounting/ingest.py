@@ -48,6 +48,7 @@ from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
+from mesh.views.quota_text import quota_problem
 from mesh.views.wristbands.account import ReimbursementClaim
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, signed_adjustments
 from mesh.views.wristbands.payouts import EntryPosition, PayoutsView
@@ -213,7 +214,7 @@ class LedgerIngest:
         """Check the last signature of a batch of new entries and its author's quota, or raise a `PeerError`."""
         verify_tip(new, genesis.certificate.log_key)
         if self.enforces_quotas and not self.usage.quotas.admit(genesis, new):
-            raise TooManyLogs(self.usage.quotas.usage(genesis.certificate, genesis.lane).problem())
+            raise TooManyLogs(quota_problem(self.usage.quotas.usage(genesis.certificate, genesis.lane)))
 
     def _ingest_known_log(self, log: LedgerLog, batch: EntryBatch) -> BatchResult:
         head = log.head_at(batch.prev)

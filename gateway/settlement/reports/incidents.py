@@ -25,6 +25,7 @@ from mesh.formatting.labels import operation_label
 from mesh.formatting.table import format_table
 from mesh.limits import ACCUSATIONS_PER_READER_MAX, ENTRY_SEQ_MAX
 from mesh.views.config.document import VenueConfig
+from mesh.views.quota_text import quota_advice, quota_problem
 from mesh.views.reports.labels import LOSS_LABELS
 from mesh.views.wristbands.caps import describe_cap_violation
 from mesh.views.wristbands.cases import case_id
@@ -125,8 +126,8 @@ def warning_lines(
         if device.alone > ACCUSATIONS_PER_READER_MAX:
             yield suspect_device_warning(device)
     for usage in ledger.quotas.limited():
-        advice = "It has been revoked" if usage.device.serial in ledger.revoked_serials() else usage.advice()
-        yield f"{usage.problem()}. {advice}."
+        advice = "It has been revoked" if usage.device.serial in ledger.revoked_serials() else quota_advice(usage)
+        yield f"{quota_problem(usage)}. {advice}."
     yield from _trust_warnings(ledger)
 
 

@@ -133,5 +133,5 @@ class Checkpointer:
         if self._failure is None:
             return []
         cause = self._failure.__cause__ or self._failure
-        text = f"{self._file.path} cannot be written ({cause}). No sale is affected, but the next start will be slow"
+        text = f"{self._file.path} cannot be written ({cause}). No data is affected, but the next start will be slow"
         return [Alert("checkpoint", text, "check the disk and its free space")]

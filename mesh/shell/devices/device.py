@@ -35,6 +35,7 @@ from mesh.shell.devices.history import OwnHistory, note_missing_store
 from mesh.shell.devices.host import Host, open_host
 from mesh.shell.devices.own_revocation import revocation_alerts
 from mesh.shell.devices.prover import Prover
+from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.devices.sealed_keys import load_link_seed, load_wristband_mac_key
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
@@ -51,6 +52,7 @@ from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.views.device_views import DeviceViews
 from mesh.views.membership.chip_keys import ChipKeyring
+from mesh.views.quota_text import quota_advice, quota_problem
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.standing import Conflict, TapRef
@@ -125,6 +127,7 @@ class Device(Host):
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
         """This device's own connections to settlement services."""
+        self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
         self.alerts.add_source(
             lambda: revocation_alerts(self.certificate, self.node.revocations, self.identity.directory)
         )
@@ -201,6 +204,9 @@ class Device(Host):
         if isinstance(effect, events.InSync):
             self.neighbours.on_in_sync(self._connected_peers[effect.link][0])
         super()._on_link_progress(effect)
+
+    def _describe(self, note: events.Note) -> str:
+        return note.text if note.usage is None else f"{quota_problem(note.usage)}. {quota_advice(note.usage)}"
 
     def _on_accepted(self, accepted: events.Accepted) -> None:
         batch = accepted.run

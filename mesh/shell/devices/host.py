@@ -27,7 +27,6 @@ from mesh.replication.frontier import Segment
 from mesh.replication.node import Node
 from mesh.shell.devices import host_notices as notices
 from mesh.shell.devices.checkpoints import Checkpointer
-from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.devices.verifier import Verifier
 from mesh.shell.identity.keys import Identity
@@ -91,7 +90,6 @@ class Host:
         self.on_notice: Callable[[notices.HostNotice], None] = lambda notice: None
         self.alerts = Alerts()
         """Sources of warnings for the operator."""
-        self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
         self.alerts.add_source(self.checkpoints.alerts)
         self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
         """Link number -> peer and time of connection."""
@@ -255,8 +253,11 @@ class Host:
                 self.on_notice(notices.DownloadPlanned(log_id, entries, size))
             case events.PeerReady() | events.InSync():
                 self._on_link_progress(effect)
-            case events.Note(text):
-                self.on_notice(notices.OperatorNote(text))
+            case events.Note():
+                self.on_notice(notices.OperatorNote(self._describe(effect)))
+
+    def _describe(self, note: events.Note) -> str:
+        return note.text
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync) -> None:
         match effect:

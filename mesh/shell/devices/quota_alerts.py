@@ -9,6 +9,7 @@ from mesh.core.kinds import Lane
 from mesh.core.quota import Quotas
 from mesh.limits import QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
 from mesh.shell.system.alerts import Alert
+from mesh.views.quota_text import quota_advice, quota_problem
 
 RENEW_QUOTA_ADVICE: Final = (
     "Stop restarting it. For a fresh quota, let it sync, run 'tapmesh venue retire', and enrol it in a new directory"
@@ -29,5 +30,5 @@ def quota_alerts(quotas: Quotas, revoked: Container[int], own_serial: int | None
                 text += f". It stops taking orders at {QUOTA_STOP_SHARE:.0%}; completed sales are safe"
             alerts.append(Alert("quota", text, RENEW_QUOTA_ADVICE, blocking))
         elif usage.is_limited:
-            alerts.append(Alert("quota", usage.problem(), usage.advice(), blocking))
+            alerts.append(Alert("quota", quota_problem(usage), quota_advice(usage), blocking))
     return alerts

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name
 from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_request, parse_request, parse_response
@@ -26,7 +27,7 @@ class AlreadyEnrolled(LocalError):
 
 
 class VenueMismatch(LocalError):
-    """The device and the enrolment response belong to different venues; nothing was changed."""
+    """The device and the enrolment response have different root certificates; nothing was changed."""
 
 
 def make_device(directory: Path, name: str, *, token: TokenUri | None = None) -> EnrolmentRequest:
@@ -58,15 +59,14 @@ def read_request(path: Path) -> EnrolmentRequest:
 def require_no_certificate(directory: Path) -> None:
     if (directory / keys.CERTIFICATE_FILE).exists():
         raise AlreadyEnrolled(
-            f"the device in {directory} is already enrolled and was not changed; 'tapmesh device load' imports newer "
-            "bootstrap bundles"
+            f"the device in {directory} is already enrolled and was not changed; {Advice.ALREADY_ENROLLED.text()}"
         )
 
 
 def validate_response(directory: Path, data: bytes) -> EnrolmentResponse:
     """Parse an enrolment response and check it against the keys in `directory`, without writing anything."""
     if not any((directory / name).exists() for name in (keys.LOG_KEY_FILE, keys.LOG_TOKEN_FILE)):
-        raise CannotRead(f"there is no device in {directory}: run 'tapmesh device request' first")
+        raise CannotRead(f"there is no device in {directory}: {Advice.NO_KEYS.text()}")
     require_no_certificate(directory)
     link, log = keys.load_signer(directory / keys.LINK_KEY_FILE), keys.load_log_signer(directory)
     return parse_response(data, link.public_key, log.public_key)
@@ -78,9 +78,9 @@ def install_certificate(directory: Path, response: EnrolmentResponse) -> DeviceC
         keys.write_certificate(directory / keys.ROOT_FILE, response.root.der)
     except AlreadyExists as error:
         # An interrupted attempt may have written the root certificate already.
-        if keys.read_certificate(directory / keys.ROOT_FILE, "the venue's root certificate") != response.root.der:
+        if keys.read_certificate(directory / keys.ROOT_FILE, "the root certificate") != response.root.der:
             raise VenueMismatch(
-                f"{directory} and this enrolment response belong to different venues; nothing was changed"
+                f"{directory} and this enrolment response have different root certificates; nothing was changed"
             ) from error
     keys.write_certificate(directory / keys.CERTIFICATE_FILE, response.certificate.der)
     return response.certificate

@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from nacl.signing import SigningKey
 
+from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.text import decode_text
 from mesh.errors import LocalError
@@ -184,11 +185,9 @@ def load_identity(directory: Path) -> Identity:
     """
     if not (directory / CERTIFICATE_FILE).exists():
         raise NotEnrolled(
-            f"there is no enrolled device in {directory}, so it cannot sign or join a venue. Run 'tapmesh device "
-            "request', have the office sign the request ('tapmesh venue enrol'), then run 'tapmesh device "
-            "accept'."
+            f"there is no enrolled device in {directory}, so it cannot sign or sync. {Advice.NOT_ENROLLED.text()}"
         )
-    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
+    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
     der = read_certificate(directory / CERTIFICATE_FILE, "the device's certificate")
     certificate = parse_device_certificate(der, root)
     signer = load_log_signer(directory)
@@ -196,7 +195,7 @@ def load_identity(directory: Path) -> Identity:
     if (link_key, signer.public_key) != (certificate.link_key, certificate.log_key):
         raise KeysDoNotMatch(
             f"the keys in {directory} do not match its certificate: files from two devices were mixed up. Restore the "
-            "device's own files, or enrol it again; its signed sales stay valid either way."
+            "device's own files, or enrol it again; its signed entries stay valid either way."
         )
     return Identity(directory, root, certificate, signer)
 
@@ -205,10 +204,7 @@ def read_device_certificates(directory: Path) -> tuple[VenueRoot, DeviceCertific
     """Return the venue's and the device's certificate, without loading any private key."""
     certificate_file = directory / CERTIFICATE_FILE
     if not certificate_file.exists():
-        raise NotEnrolled(
-            f"there is no enrolled device in {directory}. Pass the directory that the device's program uses, as in "
-            f"'tapmesh reader run --dir'"
-        )
-    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
+        raise NotEnrolled(f"there is no enrolled device in {directory}. {Advice.NOT_A_DEVICE.text()}")
+    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
     certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
     return root, certificate

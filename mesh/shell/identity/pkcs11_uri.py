@@ -70,7 +70,7 @@ def parse_token_uri(text: str) -> TokenUri:
     """Parse a URI, or raise :class:`BadTokenUri`. Error messages never contain a PIN."""
     scheme, colon, rest = text.partition(":")
     if len(text) > TOKEN_URI_CHARS_MAX or f"{scheme.lower()}{colon}" != SCHEME:
-        raise BadTokenUri(f"invalid token URI: expected the form {SCHEME}token=bar?module-path=/usr/lib/softhsm/…")
+        raise BadTokenUri(f"invalid token URI: expected the form {SCHEME}token=NAME?module-path=/usr/lib/softhsm/…")
     path_text, _, query_text = rest.partition("?")
     path = dict(_attributes(path_text, ";", _PATH_ATTRIBUTES))
     query = dict(_attributes(query_text, "&", _QUERY_ATTRIBUTES))

@@ -10,6 +10,7 @@ import os
 import threading
 from typing import NoReturn, Protocol
 
+from mesh.advice import Advice
 from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.signing import Domain, EquivocationGuard, RefusedToSign, encode_statement
 from mesh.errors import LocalError
@@ -74,7 +75,7 @@ class LogSigner:
         if len(signature) != SIGNATURE_BYTES:
             raise KeyFailed(
                 f"the signer returned {len(signature)} bytes instead of a signature, so nothing was signed. Check the "
-                "token, then restart the program; any interrupted tap is then recovered"
+                f"token and restart the program; {Advice.SIGNING_INTERRUPTED.text()}"
             )
         return signature
 

@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 from mesh.replication.link_policy import OTHER_INSTANCE
-from mesh.replication.node import PEER_SAID, TIMED_OUT, WRONG_ZONE, ZONE_CHANGED
+from mesh.replication.node import PEER_SAID, REVOKED_SUFFIX, TIMED_OUT, WRONG_ZONE, ZONE_CHANGED
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK, ROTATED, TAKE_TURNS
 from mesh.shell.net.link import TOO_SLOW, WENT_AWAY
 
@@ -40,4 +40,6 @@ def describe_close_reason(reason: str) -> str:
         own, other = reversed(zones.groups()) if is_from_peer else zones.groups()
         why = "it runs an older version or has" if is_from_peer else "this device has"
         return f"it is in zone {other} and this device in {own}; {why} separate_zones set"
+    if cause.endswith(REVOKED_SUFFIX):
+        cause = f"{cause.removesuffix(REVOKED_SUFFIX)} was revoked"
     return f"it reported: {cause}" if is_from_peer else cause

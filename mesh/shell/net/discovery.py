@@ -35,6 +35,7 @@ from zeroconf import (  # type: ignore[attr-defined]  # The record classes are m
 )
 
 from mesh import limits
+from mesh.advice import Advice
 from mesh.shell.net.discovery_events import (
     DiscoveryEvent,
     NodeAnnouncement,
@@ -141,7 +142,7 @@ async def _keep_discovering(
 
 
 def _no_network(reason: str) -> NoNetwork:
-    return NoNetwork(f"no network available for discovery ({reason}); sales continue offline")
+    return NoNetwork(f"no network available for discovery ({reason}); {Advice.NO_NETWORK.text()}")
 
 
 async def _discover(

@@ -16,6 +16,7 @@ from typing import Final
 
 import trio
 
+from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate
 from mesh.replication.link_policy import OTHER_INSTANCE
 from mesh.shell.net.tls import INSTANCE_BYTES
@@ -31,8 +32,8 @@ def duplicate_alert(name: str, evidence: str, *, is_own: bool) -> Alert:
     return Alert(
         "duplicate",
         f"two machines run with the same identity, {name} ({evidence}): its SD card or directory was probably copied. "
-        f"They do not sync with each other, so a cloned wristband may pay at both",
-        "stop selling on one of them, keep it running until its sales have settled, then enrol it as a new device",
+        f"{Advice.DUPLICATE_EFFECT.text()}",
+        Advice.DUPLICATE.text(),
         blocking=is_own,
     )
 

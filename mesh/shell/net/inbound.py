@@ -11,6 +11,7 @@ from typing import Final
 
 import trio
 
+from mesh.advice import Advice
 from mesh.limits import ACCEPT_PAUSE_S, HANDSHAKE_PAUSE_S, HANDSHAKES_MAX
 from mesh.shell.net.interfaces import ADDRESS_POLL_S, own_addresses
 from mesh.shell.net.transport import BoundListeners, LinkTransport
@@ -100,7 +101,7 @@ async def listen_ipv6(
         if error.errno == errno.EADDRINUSE:
             report(
                 f"IPv6 port {port} is in use by another program, so devices without an IPv4 address cannot reach this "
-                "one. Choose another --listen"
+                f"one. {Advice.PORT_IN_USE.text()}"
             )
         return None
 

@@ -14,6 +14,7 @@ from typing import Final
 
 import trio
 
+from mesh.advice import Advice
 from mesh.shell.net.interfaces import own_addresses
 
 LISTEN_RETRY_S: Final = 1.0
@@ -70,7 +71,8 @@ async def open_listeners(
             raise
         cause = "no network interface has this address"
     port = port or _free_port()
-    report(f"no network at {host} yet ({cause}); sales continue, and port {port} opens when the address is available")
+    effect = Advice.NO_NETWORK.text()
+    report(f"no network at {host} yet ({cause}); {effect}, and port {port} opens when the address is available")
     return [PendingListener(host, port, backlog, lambda: report(f"{host} is available: port {port} is open"))], port
 
 

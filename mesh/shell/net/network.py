@@ -15,6 +15,7 @@ from typing import Final
 
 import trio
 
+from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DIAL_S_MAX, HANDSHAKE_S_MAX
@@ -243,8 +244,8 @@ class Network:
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 raise LocalError(
-                    f"{listen} is in use by another program; nothing was started. Choose another --listen, or port 0 "
-                    "for any free port"
+                    f"{listen} is in use by another program; nothing was started. {Advice.PORT_IN_USE.text()}, or "
+                    "port 0 for any free port"
                 ) from error
             raise LocalError(f"cannot listen on {listen}: {error.strerror}; nothing was started") from error
         if listen.is_wildcard and (ipv6 := await listen_ipv6(transport, "::", bound.port, self.report)):

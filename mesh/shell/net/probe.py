@@ -44,7 +44,7 @@ _ROUNDS: Final = 4
 _PADDING: Final = ["-" * 250] * 12
 """Unused ALPN names that fill the first packets, so that even an unfinished handshake tests the path's MTU."""
 _LARGE_PACKETS_LOST: Final = "small packets arrive, but full-size packets do not"
-_FINISHED: Final = "this was a link test by 'tapmesh doctor'"
+_FINISHED: Final = "this was a link test"
 _Result = TypeVar("_Result")
 
 
@@ -169,7 +169,7 @@ class Prober:
                     ProbeVerdict.OTHER_EVENT, "its certificate belongs to another event or another program"
                 )
             except OSError as error:
-                detail = f"another program is listening there, not a tapmesh device ({getattr(error, 'reason', error)})"
+                detail = f"another program is listening there, not a mesh node ({getattr(error, 'reason', error)})"
                 return ProbeResult(ProbeVerdict.OTHER_PROGRAM, detail)
             with self._locks.setdefault(peer.serial, threading.Lock()):
                 return self._test_peer(connection, peer)

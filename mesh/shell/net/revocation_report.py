@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate
 from mesh.replication.node import PEER_SAID, REVOKED_SUFFIX
 from mesh.shell.system.alerts import Alert
@@ -30,5 +31,5 @@ class RevocationReport:
     def alerts(self) -> list[Alert]:
         if trio.current_time() >= self._expires_at:
             return []
-        text = f"{self._peer_name} reports that this device was revoked. If so, its new transactions are invalid"
-        return [Alert("reported_revoked", text, "stop using this device, and ask the office")]
+        text = f"{self._peer_name} reports that this device was revoked. If so, whatever it now records is invalid"
+        return [Alert("reported_revoked", text, Advice.REPORTED_REVOKED.text())]

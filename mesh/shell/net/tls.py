@@ -18,6 +18,7 @@ from typing import Final, TypeVar
 
 import trio
 
+from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.errors import LocalError, PeerError
 from mesh.limits import KEY_FILE_BYTES_MAX
@@ -151,7 +152,7 @@ def _describe_failure(error: trio.BrokenResourceError) -> str:
     cause = error.__cause__
     match cause:
         case ssl.SSLCertVerificationError():
-            return f"the peer's certificate was not issued by this venue ({cause.verify_message})"
+            return f"the peer's certificate is not trusted ({cause.verify_message}). {Advice.FOREIGN_PEER.text()}"
         case ssl.SSLError() if is_unexpected_eof(cause) or isinstance(cause, ssl.SSLZeroReturnError):
             return "the connection was lost during the handshake"
         case ssl.SSLError():

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from mesh.advice import Advice
 from mesh.core import chain
 from mesh.core.certificate import VenueRoot
 from mesh.core.codec import decode_array, encode
@@ -174,7 +175,7 @@ def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _Verifi
     bad = chain.first_bad_signature(batch, genesis.certificate.log_key)
     if bad is not None:
         raise BadSignature(
-            f"the bootstrap bundle's entry at seq {bad} has a bad signature: ask the office for a new file"
+            f"the bootstrap bundle's entry at seq {bad} has a bad signature: {Advice.BAD_BOOTSTRAP.text()}"
         )
     return _VerifiedLog(genesis, batch)
 
@@ -201,7 +202,7 @@ def _select_new_entries(store: BatchStore, stored: StoredLog | None, batch: chai
     if any(local != bundled for local, bundled in zip(local_entries, batch.entries, strict=False)):
         raise BootstrapConflict(
             f"this device and the bootstrap bundle have different entries at one position of log "
-            f"{batch.log_id.hex()}: the manager's key signed twice. Nothing was stored; sync the device so that it "
+            f"{batch.log_id.hex()}: its author's key signed twice. Nothing was stored; sync the device so that it "
             f"records the fork proof."
         )
     return batch.tail(min(len(local_entries), len(batch.entries)))

@@ -176,7 +176,7 @@ class CheckpointFile:
     def _unreadable(self) -> CheckpointUnusable:
         self._delete_files()
         return CheckpointUnusable(
-            f"{self.path} became unreadable. It is only a cache, and no sale is affected: the next start rebuilds it"
+            f"{self.path} became unreadable. It is only a cache, and no data is affected: the next start rebuilds it"
         )
 
     def save(self, changes: Iterator[Change]) -> Generator[bool]:

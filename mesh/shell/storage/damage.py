@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from mesh.advice import Advice
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.files import write_new_file
@@ -28,9 +29,9 @@ def require_not_lost(path: Path) -> None:
     marker = path.with_name(path.name + MARKER_SUFFIX)
     if marker.exists() and is_missing_or_empty(path):
         raise StoreMissing(
-            f"{path} is missing or empty, although this device has sold or signed before. It contains every sale that "
+            f"{path} is missing or empty, although this device has run before. It contains every entry that "
             "has not reached another device yet: restore it together with its -wal file. If it is permanently lost, "
-            f"delete {marker.name}: the device then starts with an empty store, and its replicated sales stay valid"
+            f"delete {marker.name}: the device then starts with an empty store, and its replicated entries stay valid"
         )
 
 
@@ -61,9 +62,8 @@ def explain_own_damage(path: Path) -> Iterator[None]:
         yield
     except StoreDamaged as error:
         raise StoreDamaged(
-            f"{error}. It contains this device's sales, so it is never replaced automatically. Replicated sales are "
-            f"safe on other devices. Keep the whole directory as it is; 'tapmesh log ls --dir {path.parent}' shows "
-            f"what can still be read. Continue selling on another device"
+            f"{error}. It contains this device's own entries, so it is never replaced automatically. Replicated "
+            f"entries are safe on other devices. {Advice.OWN_STORE_DAMAGED.text(directory=path.parent)}"
         ) from error
 
 
@@ -74,8 +74,6 @@ def explain_replica_damage(path: Path) -> Iterator[None]:
         yield
     except StoreDamaged as error:
         raise StoreDamaged(
-            f"{error}. The file contains none of this device's own sales. To continue selling, run 'tapmesh device "
-            f"set-aside --dir {path.parent}' and restart: readable entries are salvaged, and the rest are synced from "
-            "other devices. Keep the quarantined file until the venue is settled: it may contain the only copy of a "
-            "lost device's sales"
+            f"{error}. The file contains none of this device's own entries. "
+            f"{Advice.REPLICA_DAMAGED.text(directory=path.parent)}"
         ) from error

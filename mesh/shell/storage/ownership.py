@@ -22,7 +22,7 @@ def require_own_store(store: BatchStore, certificate: DeviceCertificate, root: V
         try:
             author = parse_genesis(log.genesis, root).certificate
         except PeerError as error:
-            raise _foreign_store(store, certificate, "a device of another venue") from error
+            raise _foreign_store(store, certificate, "a device of another mesh") from error
         if author.log_key != certificate.log_key:
             raise _foreign_store(store, certificate, f"{author.name} ({author.fingerprint})")
 
@@ -31,7 +31,7 @@ def _foreign_store(store: BatchStore, certificate: DeviceCertificate, author: st
     name = store.path.name
     return ForeignStore(
         f"{store.path} is the store of {author}, but this directory belongs to {certificate.name} "
-        f"({certificate.fingerprint}). Nothing was started, and no sale was changed. Move {name} and any {name}-wal "
+        f"({certificate.fingerprint}). Nothing was started or changed. Move {name} and any {name}-wal "
         f"and {name}-shm elsewhere, and keep them. Then restore this device's own {name}. If there is no backup of it, "
-        f"delete {name}{MARKER_SUFFIX}: the device then starts with an empty store, and peers return its synced sales"
+        f"delete {name}{MARKER_SUFFIX}: the device then starts with an empty store, and peers return its synced entries"
     )

@@ -62,7 +62,7 @@ LOG_LAYOUT: Final = Layout(APPLICATION_ID, SCHEMA_VERSION, _SCHEMA, _SCHEMA_ADDI
 
 
 class StoreDamaged(StorageError):
-    """The file is corrupt or is not a tapmesh store."""
+    """The file is corrupt or is not a store of this program."""
 
 
 class OtherSchemaVersion(StoreDamaged):
@@ -171,7 +171,7 @@ class StoreFile:
         application = self.db.execute("PRAGMA application_id").fetchone()
         ((version,),) = self.db.execute("PRAGMA user_version").fetchall()
         if application != (self._layout.application_id,):
-            raise StoreDamaged(f"{self.path} is not a tapmesh store; the file was not modified")
+            raise StoreDamaged(f"{self.path} is not a store of this program; the file was not modified")
         if version != self._layout.version:
             raise OtherSchemaVersion(
                 f"{self.path} has schema version {version}, but this program requires {self._layout.version}; the "

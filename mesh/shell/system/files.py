@@ -206,6 +206,6 @@ def _require_private(path: Path, status: os.stat_result, meaning: str) -> None:
         raise KeyFileExposed(f"{path} ({meaning}) belongs to another user, who could sign as this device")
     if mode & 0o077:
         raise KeyFileExposed(
-            f"{path} ({meaning}) has mode {mode:04o}: other users may have read it and could sign sales as this "
+            f"{path} ({meaning}) has mode {mode:04o}: other users may have read it and could sign as this "
             f"device. If nobody else can log in here, run: chmod 600 {path}. Otherwise enrol the device again."
         )

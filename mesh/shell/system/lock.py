@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from mesh.advice import Advice
 from mesh.errors import LocalError
 
 TURN_S_MAX: Final = 60.0
@@ -46,11 +47,11 @@ def lock_directory(directory: Path) -> Iterator[None]:
 
 
 @contextmanager
-def share_directory(directory: Path) -> Iterator[None]:
+def share_directory(directory: Path, program: str = "another program") -> Iterator[None]:
     """Make all users of `directory` take turns. Raises :class:`StoreInUse` if it is already shared."""
     with _open(directory / _SHARED_FILE) as descriptor:
         if not _lock_within(descriptor, _PROBE_S_MAX):
-            raise StoreInUse(f"'tapmesh office' is already running for {directory.parent}. Use that one, or stop it")
+            raise StoreInUse(f"{program} is already running for {directory.parent}. Use that one, or stop it")
         yield
 
 
@@ -106,7 +107,7 @@ def _open(path: Path) -> Iterator[int]:
     except PermissionError as error:
         raise LocalError(
             f"cannot open {path}: permission denied. A command that ran with sudo may have created it. Nothing was "
-            f"changed. 'tapmesh doctor --dir {path.parent}' shows how to repair the permissions"
+            f"changed. {Advice.PERMISSIONS.text(directory=path.parent)}"
         ) from error
     try:
         yield descriptor

@@ -143,7 +143,7 @@ async def test_store_from_another_venue_is_refused(bar, tmp_path):
     async with other.running():
         await other.device.append(Lane.MONEY, Kind.SALE, sale(1))
     (other.directory / "own.db").rename(bar.directory / "own.db")
-    with pytest.raises(ForeignStore, match="a device of another venue"):
+    with pytest.raises(ForeignStore, match="a device of another mesh"):
         async with bar.running():
             pass
 

@@ -8,6 +8,8 @@ import apsw
 import pytest
 import trio
 
+from mesh.advice import use_advice
+from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.errors import StorageError
 from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import open_device
@@ -237,7 +239,10 @@ def test_a_row_lost_below_the_checkpoint_is_reported_when_it_is_read(bar):
         await trio.sleep(SAVE_S)
 
     async def serve(device):
-        with pytest.raises(StoreDamaged, match=r"missing the entry at seq 10.*tapmesh device set-aside"):
+        with (
+            use_advice(PAYMENT_ADVICE),
+            pytest.raises(StoreDamaged, match=r"missing the entry at seq 10.*tapmesh device set-aside"),
+        ):
             await device.read_store(log.log_id, lambda store: store.read_batch(log.log_id, Segment(0, 0, 30)))
 
     bar.run(receive)

@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from nacl.signing import VerifyKey
 
+from mesh.advice import use_advice
+from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.core.kinds import Role
 from mesh.core.signing import Domain
 from mesh.shell.identity.authority import create_authority
@@ -72,7 +74,7 @@ def test_named_pipe_in_place_of_a_file_does_not_hang(tmp_path):
 
 
 def test_directory_without_a_certificate_says_how_to_enrol(tmp_path):
-    with pytest.raises(NotEnrolled, match="tapmesh device request"):
+    with use_advice(PAYMENT_ADVICE), pytest.raises(NotEnrolled, match="tapmesh device request"):
         load_identity(tmp_path)
 
 

@@ -107,7 +107,7 @@ async def test_device_of_a_foreign_venue_is_rejected(bar_a, stranger):
 async def test_device_refuses_a_server_of_a_foreign_venue(bar_a, stranger):
     async with _listening(stranger) as (port, outcomes):
         tls = TlsStream(await trio.open_tcp_stream("127.0.0.1", port), client_context(bar_a), server_side=False)
-        with pytest.raises(HandshakeRefused, match="not issued by this venue"):
+        with pytest.raises(HandshakeRefused, match="certificate is not trusted"):
             await handshake(tls, bar_a.root)
         await trio.aclose_forcefully(tls)
         assert isinstance(await outcomes.receive(), HandshakeRefused)
