@@ -122,6 +122,10 @@ class Kind(IntEnum):
 
 APPLICATION_KINDS: Final = range(1000, 2**16)
 """The kinds that applications of :mod:`mesh.node` define for themselves. `Kind` never uses them."""
+MAP_KIND: Final = APPLICATION_KINDS.start - 1
+"""A write to one of their replicated maps."""
+LIBRARY_KINDS: Final = range(MAP_KIND, APPLICATION_KINDS.stop)
+"""The kinds that they read."""
 
 
 class Lane(IntEnum):

@@ -15,6 +15,7 @@ from mesh.core.kinds import APPLICATION_KINDS
 from mesh.node.authority import Authority
 from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
+from mesh.node.maps import Map, MapValue
 from mesh.node.member import Node
 from mesh.node.opening import open_node
 
@@ -25,6 +26,8 @@ __all__ = [
     "Entry",
     "Event",
     "Fork",
+    "Map",
+    "MapValue",
     "Node",
     "Retraction",
     "Revocation",

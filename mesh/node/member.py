@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable
-from typing import Final
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import Final, TypeVar, TypeVarTuple
 
 import trio
 
 from mesh.core.kinds import APPLICATION_KINDS
+from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.node.cursor import Cursor
-from mesh.node.events import Entry, Event
+from mesh.node.events import Entry, Event, Retraction
+from mesh.node.forwarding import forward
 from mesh.node.host import IndexHost
+from mesh.node.map_merger import MapMerger
+from mesh.node.map_writes import check_name
+from mesh.node.maps import Map
 from mesh.node.reading import Events
+from mesh.node.untrusted import UntrustedEntries
 
 _POLL_S: Final = 0.1
+_Result = TypeVar("_Result")
+_Arguments = TypeVarTuple("_Arguments")
 
 
 class Node:
@@ -25,6 +33,9 @@ class Node:
 
     def __init__(self, host: IndexHost, port: int) -> None:
         self._host, self._port = host, port
+        self._merger = MapMerger(host)
+        self._maps: dict[str, Map] = {}
+        self._forwarding: set[str] = set()
         host.index.on_change = host.followers.unpark_all
 
     @property
@@ -74,13 +85,15 @@ class Node:
             _check_entry(kind, body)
         return await self._host.calls.run(self._host.appender.append, int(kind), bodies)
 
-    def read(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
+    def read(self, cursor: Cursor | None = None, *, untrusted: bool = False) -> AsyncIterator[Event]:
         """Iterate over the events after `cursor`, and stop when none is left.
 
         The entries of one log come in order. Different logs have no defined order, even if they have one author.
 
         Args:
             cursor: Advanced with each event, before the loop's body runs. The default starts at the beginning.
+            untrusted: List instead the stored entries after a fork or a revocation's cutoff, without a cursor. A thief
+                may have written them. Nodes pass on only about 1 MiB of them per log.
 
         Returns:
             An asynchronous iterator. It needs no closing, and a cancelled step loses no event.
@@ -89,11 +102,58 @@ class Node:
             LocalError: The cursor was used in another mesh.
             StorageError: While iterating, if a store cannot be read.
         """
-        return Events(self._open_host(), cursor, waits=False)
+        if untrusted and cursor is not None:
+            raise ValueError("a cursor records only trusted entries; read untrusted ones without it")
+        host = self._open_host()
+        return UntrustedEntries(host) if untrusted else Events(host, cursor, waits=False)
 
     def follow(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
         """Like :meth:`read`, but wait for further events instead of stopping."""
         return Events(self._open_host(), cursor, waits=True)
+
+    async def map(self, name: str) -> Map:
+        """Open the replicated map of this name, which has at most 256 bytes. Every map exists, and starts empty.
+
+        It reflects all entries that this node has, and stays up to date while the node is open. Only the entries that
+        arrived since a map was last open are read.
+        """
+        check_name(name, "a map's name")
+        opened = self._maps.setdefault(name, Map(name, self._merger, self._host.calls))
+        await opened._open()  # noqa: SLF001
+        return opened
+
+    async def forward(
+        self,
+        name: str,
+        send: Callable[[list[Entry | Retraction]], Awaitable[object]],
+        *,
+        batch_size: int = 100,
+        follow: bool = True,
+    ) -> None:
+        """Pass every trusted entry, and every retraction, to `send` at least once, until the call is cancelled.
+
+        The receiver applies a batch in order. It stores an entry unless it has that `Entry.id`, and deletes those that
+        a retraction covers, which may be none. Any number of nodes may then forward to it at once.
+
+        Args:
+            name: The destination. Progress is saved under this name; a new one starts from the beginning.
+            send: Returns once the receiver has stored the batch durably. If it raises an exception, the batch is sent
+                again after 0.5 to 30 s, and the status shows the error. Give it a timeout.
+            batch_size: The most events in one batch, up to 10,000. A batch is not delayed in order to fill it.
+            follow: If False, return once the entries that this node has now are sent.
+
+        Raises:
+            LocalError: This node is already forwarding to `name`.
+            StorageError: The progress cannot be saved.
+        """
+        check_name(name, "a destination's name")
+        if name in self._forwarding:
+            raise LocalError(f"{self.name} is already forwarding to {name!r}")
+        self._forwarding.add(name)
+        try:
+            await forward(self._host, name, send, batch_size, follow=follow)
+        finally:
+            self._forwarding.remove(name)
 
     async def wait_replicated(self) -> None:
         """Wait until connected peers have confirmed that this member's entries so far are on their disks.
@@ -123,7 +183,7 @@ class Node:
         Args:
             names: Members that must be among the connected peers. Otherwise, the first peer that connects may be all.
         """
-        await self._host.calls.run(self._wait_synced, names)
+        await run_and_merge(self, self._wait_synced, names)
 
     async def _wait_synced(self, names: Iterable[str]) -> None:
         host = self._host
@@ -144,6 +204,19 @@ class Node:
 def host_of(node: Node) -> IndexHost:
     """Return the host of an open node, for the rest of this package."""
     return node._open_host()  # noqa: SLF001
+
+
+async def run_and_merge(
+    node: Node, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments
+) -> _Result:
+    """Run a call that changes the trusted entries, so that open maps reflect it when it returns."""
+
+    async def call() -> _Result:
+        result = await function(*arguments)
+        await node._merger.catch_up()  # noqa: SLF001
+        return result
+
+    return await host_of(node).calls.run(call)
 
 
 def _check_entry(kind: object, body: object) -> None:

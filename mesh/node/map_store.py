@@ -1,0 +1,144 @@
+"""maps.db: every trusted write to a map, which of them are current, and the cursor that they reflect.
+
+Replaced writes stay, because a retraction can make them current again. The file is derived from the logs, so a damaged
+one is discarded. Every method blocks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from copy import copy
+from pathlib import Path
+from typing import Final, TypeAlias
+
+import apsw
+import cbor2
+
+from mesh.core.kinds import MAP_KIND
+from mesh.errors import StorageError
+from mesh.node.cursor import Bookmark, Cursor
+from mesh.node.events import Entry, Event, Retraction
+from mesh.node.map_writes import Version, Write, decode_write
+from mesh.shell.storage.store_file import Layout, StoreDamaged, StoreFile
+
+MAPS_FILE: Final = "maps.db"
+_SCHEMA: Final = """
+CREATE TABLE write (
+    log_id BLOB NOT NULL, seq INTEGER NOT NULL, map TEXT NOT NULL, key TEXT NOT NULL, is_current INTEGER NOT NULL,
+    clock INTEGER NOT NULL, time_ms INTEGER NOT NULL, id BLOB NOT NULL UNIQUE, author TEXT NOT NULL, value TEXT,
+    UNIQUE (log_id, seq)
+);
+CREATE INDEX current_write ON write (map, key) WHERE is_current;
+CREATE TABLE replacement (
+    log_id BLOB NOT NULL, seq INTEGER NOT NULL, replaced BLOB NOT NULL, PRIMARY KEY (log_id, seq, replaced)
+) WITHOUT ROWID;
+CREATE INDEX replacement_of ON replacement (replaced);
+CREATE TABLE bookmark (log_id BLOB PRIMARY KEY, saved BLOB NOT NULL) WITHOUT ROWID;
+CREATE TABLE cursor AS SELECT x'' AS saved;
+"""
+_LAYOUT: Final = Layout(int.from_bytes(b"maps"), 1, _SCHEMA)
+_MERGE: Final = """
+UPDATE write SET is_current = NOT EXISTS (
+    SELECT 1 FROM replacement CROSS JOIN write AS later USING (log_id, seq)
+    WHERE replaced = write.id AND later.map = write.map AND later.key = write.key AND later.clock >= write.clock
+) WHERE id = ?
+"""
+_CURRENT: Final = "SELECT key, clock, time_ms, id, author, value FROM write WHERE is_current AND map = ?"
+
+Contents: TypeAlias = dict[str, Sequence[Version]]
+"""The current versions of keys, with the winner first."""
+
+
+class MapStore:
+    """All maps of one node. After :meth:`apply`, the file reflects `cursor`."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        try:
+            self._open()
+        except StoreDamaged:
+            self._discard()
+            self._open()
+
+    def _open(self) -> None:
+        self._file = StoreFile(self._path, "NORMAL", layout=_LAYOUT, is_rebuildable=True)
+        self._db = self._file.db
+        with self._transaction():
+            self.cursor = Cursor(self._db.execute("SELECT saved FROM cursor").get)
+            for log_id, saved in self._db.execute("SELECT log_id, saved FROM bookmark"):
+                self.cursor.bookmarks[log_id] = Bookmark(*cbor2.loads(saved))
+
+    def close(self) -> None:
+        self._file.close()
+
+    def _discard(self) -> None:
+        for suffix in ("-wal", "-shm", ""):
+            Path(f"{self._path}{suffix}").unlink(missing_ok=True)
+
+    @contextmanager
+    def _transaction(self) -> Iterator[None]:
+        try:
+            with self._file.transaction():
+                yield
+        except StorageError as error:
+            if not isinstance(error.__cause__, apsw.CorruptError):
+                raise
+            self.close()
+            self._discard()
+            raise StoreDamaged(f"{self._path} was damaged. Nothing is lost: open the node again") from error
+
+    def load(self, name: str) -> Contents:
+        """Return a map without reading its history."""
+        with self._transaction():
+            return self._select(_CURRENT, [(name,)])
+
+    def apply(self, events: Sequence[Event]) -> dict[str, Contents]:
+        """Store the events that `cursor` has passed. Return the keys that they concern, by the name of their map."""
+        changed: dict[str, Contents] = {}
+        with self._transaction():
+            for event in events:
+                if isinstance(event, Retraction):
+                    for name, key in self._retract(event):
+                        changed.setdefault(name, {})[key] = ()
+                elif isinstance(event, Entry) and event.kind == MAP_KIND and (write := decode_write(event)):
+                    self._insert(event, write)
+                    changed.setdefault(write.map, {})[write.key] = ()
+            self._save_cursor({event.log_id for event in events if isinstance(event, Entry | Retraction)})
+            for name, contents in changed.items():
+                contents.update(self._select(f"{_CURRENT} AND key = ?", [(name, key) for key in contents]))
+        return changed
+
+    def _select(self, query: str, bindings: Iterable[Sequence[str]]) -> Contents:
+        found: dict[str, list[Version]] = {}
+        for key, *fields in self._db.executemany(query, bindings):
+            found.setdefault(key, []).append(Version(*fields))
+        return {key: tuple(sorted(versions, reverse=True)) for key, versions in found.items()}
+
+    def _insert(self, entry: Entry, write: Write) -> None:
+        position = entry.log_id, entry.seq
+        row = *position, write.map, write.key, *write.version
+        self._db.execute("INSERT INTO write VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?)", row)
+        replacements = [(*position, replaced) for replaced in set(write.replaces)]
+        self._db.executemany("INSERT INTO replacement VALUES (?, ?, ?)", replacements)
+        self._db.executemany(_MERGE, [(identifier,) for identifier in (write.version.id, *write.replaces)])
+
+    def _retract(self, retraction: Retraction) -> list[tuple[str, ...]]:
+        start = retraction.log_id, retraction.from_seq
+        keys = list(self._db.execute("DELETE FROM write WHERE log_id = ? AND seq >= ? RETURNING map, key", start))
+        freed = list(
+            self._db.execute("DELETE FROM replacement WHERE log_id = ? AND seq >= ? RETURNING replaced", start)
+        )
+        self._db.executemany(_MERGE, freed)
+        return keys
+
+    def _save_cursor(self, moved_logs: Iterable[bytes]) -> None:
+        """Each bookmark has a row, so that a write costs the same however many logs there are."""
+        for log_id in moved_logs:
+            if bookmark := self.cursor.bookmarks.get(log_id):
+                self._db.execute("REPLACE INTO bookmark VALUES (?, ?)", (log_id, cbor2.dumps(bookmark)))
+            else:
+                self._db.execute("DELETE FROM bookmark WHERE log_id = ?", (log_id,))
+        rest = copy(self.cursor)
+        rest.bookmarks = {}
+        self._db.execute("UPDATE cursor SET saved = ?", (bytes(rest),))
