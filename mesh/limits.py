@@ -18,6 +18,8 @@ CBOR_DEPTH_MAX: Final = 8
 CERTIFICATE_BYTES_MAX: Final = 4 * 1024
 KNOWN_HEADS_MAX: Final = 512
 """Heads of the device's earlier logs in one genesis."""
+CHAINED_HEADS_MAX: Final = 16
+"""The same in a chained mesh, where a device may have far more logs."""
 
 NIGHTS_MAX: Final = 1000
 """The highest number of a night. A reader uses up its quota of money logs first."""
@@ -49,6 +51,8 @@ only if a later cutoff makes it valid.
 WANTS_IN_FLIGHT_PER_LINK_MAX: Final = 4096
 LOGS_MAX: Final = 65_536
 """Logs in one heads response, and that a peer may advertise beyond ours. Released versions store no more."""
+CHAINED_LOGS_MAX: Final = 200_000
+"""Logs that a peer may advertise beyond ours in a chained mesh. Their summaries fit in `OUTBOX_BYTES_MAX`."""
 NAME_CHARS_MAX: Final = 64
 NAME_BYTES_MAX: Final = 64
 """The X.509 library's limit for a common name, in UTF-8."""
@@ -66,6 +70,11 @@ QUOTA_OFFICE_LOGS_MAX: Final = 2500
 """Control logs of a manager or gateway. Each office command that publishes something opens one."""
 QUOTA_FORWARDER_BYTES_MAX: Final = 2 * 1024 * 1024 * 1024
 """Control bytes of a role that may publish the whole venue's acknowledgements: unbatched, 375 MB for 400,000 sales."""
+SIGNED_QUOTA_LOGS_MAX: Final = 100_000
+SIGNED_QUOTA_BYTES_MIN: Final = 4 * 1024 * 1024
+"""A member stops 1% short of its quota, which must leave room for the largest entry."""
+SIGNED_QUOTA_BYTES_MAX: Final = 256 * 1024 * 1024 * 1024
+"""Every entry has a 64-byte signature, so a log of this size stays below `ENTRY_SEQ_MAX`."""
 QUOTA_WARN_SHARE: Final = 0.75
 QUOTA_STOP_SHARE: Final = 0.95
 """A device starts no new work from here. The rest is for open orders, closing the drawer, and revocations."""

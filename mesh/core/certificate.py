@@ -21,7 +21,7 @@ import hashlib
 import re
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -43,7 +43,11 @@ TEST_EVENT_OID: Final = x509.ObjectIdentifier("2.25.2678148371067469398920727097
 RECEIPT_SERIES_OID: Final = x509.ObjectIdentifier("2.25.284555917333078169190488224192876158742")
 """UUID d61379e8-88ac-4e1f-84d8-226d5cfa9f16. The certificate of a replacement register has this extension."""
 RECEIPT_SERIES_BYTES: Final = 4
+QUOTA_OID: Final = x509.ObjectIdentifier("2.25.287543856563006084626591536642729603120")
+"""UUID d852eeaf-aa1f-4cd0-b727-1f9da28e7030. A root with this extension is that of a chained mesh."""
 BINDING_VERSION: Final = 1
+_CHAINED_BINDING_VERSION: Final = 2
+"""Keeps out earlier releases, which would apply other quotas and could not follow a chained revocation."""
 _PARSED_MAX: Final = 512
 """Size of the cache of validated certificates; more than a venue has devices."""
 SERIAL_BITS_MAX: Final = 159
@@ -104,6 +108,13 @@ class NotRoot(BadCertificate):
     """The certificate is not a self-signed CA certificate."""
 
 
+class SignedQuota(NamedTuple):
+    """A quota that the authority has set. A `size_bytes` of None stands for the protocol's default."""
+
+    logs: int
+    size_bytes: int | None
+
+
 @dataclass(frozen=True, slots=True)
 class VenueRoot:
     """The trust anchor of one event. `venue_id` is the SHA-256 of its DER. Its private key is never replicated."""
@@ -114,6 +125,17 @@ class VenueRoot:
     venue_id: bytes
     is_test: bool = False
     """True for a test event, without real sales. Fixed when the event is created."""
+    quota: SignedQuota | None = None
+    """The quota of devices that have none of their own."""
+
+    @property
+    def is_chained(self) -> bool:
+        """True if a genesis lists only its direct predecessors (:mod:`mesh.core.lineage`)."""
+        return self.quota is not None
+
+    @property
+    def binding_version(self) -> int:
+        return _CHAINED_BINDING_VERSION if self.is_chained else BINDING_VERSION
 
     @property
     def fingerprint(self) -> str:
@@ -133,6 +155,8 @@ class DeviceCertificate:
     log_key: bytes
     receipt_series: int = 1
     """1 for the first register with this name, 2 for its replacement, and so on."""
+    quota: SignedQuota | None = None
+    """Its own quota or the root's. None unless the mesh is chained."""
 
     def receipt_id(self, number: int) -> str:
         """Return the identifier of this register's receipt `number`: "412", or "2-412" in a later series."""
@@ -176,7 +200,8 @@ def parse_venue_root(der: bytes) -> VenueRoot:
     public_key = key.public_bytes_raw()
     _require_signed_by(certificate, public_key)
     is_test = any(extension.oid == TEST_EVENT_OID for extension in extensions)
-    return VenueRoot(der, certificate.subject.public_bytes(), public_key, hashlib.sha256(der).digest(), is_test)
+    subject = certificate.subject.public_bytes()
+    return VenueRoot(der, subject, public_key, hashlib.sha256(der).digest(), is_test, _quota(extensions))
 
 
 @lru_cache(maxsize=_PARSED_MAX)
@@ -203,25 +228,29 @@ def parse_device_certificate(der: bytes, root: VenueRoot) -> DeviceCertificate:
         raise NotEd25519("the device's link key is not an Ed25519 key")
     _require_no_authority(extensions)
     link_key = key.public_bytes_raw()
-    log_key, roles = decode_binding(_binding(extensions))
+    log_key, roles = decode_binding(_binding(extensions), root.binding_version)
     if log_key == link_key:
         raise BadBinding("link key and log key are the same key; a device has two")
-    return DeviceCertificate(der, serial, _device_name(subject), roles, link_key, log_key, _receipt_series(extensions))
+    name, series = _device_name(subject), _receipt_series(extensions)
+    quota = (_quota(extensions) or root.quota) if root.is_chained else None
+    return DeviceCertificate(der, serial, name, roles, link_key, log_key, series, quota)
 
 
-def encode_binding(log_key: bytes, roles: frozenset[Role]) -> bytes:
-    """Encode the binding extension as CBOR `[1, log_key(32), [sorted role names]]`."""
-    return encode([BINDING_VERSION, log_key, sorted(role.value for role in roles)])
+def encode_binding(log_key: bytes, roles: frozenset[Role], version: int = BINDING_VERSION) -> bytes:
+    """Encode the binding extension as CBOR `[version, log_key(32), [sorted role names]]`."""
+    return encode([version, log_key, sorted(role.value for role in roles)])
 
 
-def decode_binding(data: bytes) -> tuple[bytes, frozenset[Role]]:
+def decode_binding(data: bytes, expected_version: int = BINDING_VERSION) -> tuple[bytes, frozenset[Role]]:
     """Return the log key and roles, or raise `PeerError`. Unknown roles are ignored for forward compatibility."""
     match decode(data, bytes_max=CERTIFICATE_BYTES_MAX):
         case [int(version), bytes(log_key), list(names)] if len(log_key) == 32 and version is not True:
             pass
         case _:
             raise BadBinding("the binding of log key and roles is [1, log_key(32), [roles]]")
-    if version != BINDING_VERSION:
+    if version == BINDING_VERSION < expected_version:
+        raise BadBinding("the certificate was issued by an older release than this mesh needs; upgrade and enrol again")
+    if version != expected_version:
         raise BadBinding(f"version {version} of the binding of log key and roles is not known here")
     return log_key, _roles(names)
 
@@ -288,6 +317,17 @@ def _receipt_series(extensions: x509.Extensions) -> int:
         if extension.oid == RECEIPT_SERIES_OID:
             return max(1, int.from_bytes(extension.value.public_bytes()[:RECEIPT_SERIES_BYTES], "big"))
     return 1
+
+
+def _quota(extensions: x509.Extensions) -> SignedQuota | None:
+    for extension in extensions:
+        if extension.oid == QUOTA_OID:
+            match decode(extension.value.public_bytes(), bytes_max=CERTIFICATE_BYTES_MAX):
+                case [int(logs), int() | None as size_bytes] if logs > 0 and (size_bytes is None or size_bytes > 0):
+                    return SignedQuota(logs, size_bytes)
+                case _:
+                    raise BadCertificate("a quota is [logs, bytes or null], with positive numbers")
+    return None
 
 
 def _device_name(subject: x509.Name) -> str:

@@ -38,6 +38,7 @@ from mesh.errors import PeerError
 from mesh.limits import (
     BATCH_BYTES_MAX,
     BATCH_ENTRIES_MAX,
+    CHAINED_HEADS_MAX,
     ENTRY_BODY_BYTES_MAX,
     ENTRY_BYTES_MAX,
     ENTRY_SEQ_MAX,
@@ -175,8 +176,8 @@ def parse_genesis(entry: bytes, root: VenueRoot) -> Genesis:
             raise BadGenesis("a genesis is [certificate, nonce(16), lane, known heads]")
     if isinstance(lane, bool) or lane not in Lane.__members__.values():
         raise BadGenesis(f"lane {lane} is not known here")
-    if len(heads) > KNOWN_HEADS_MAX:
-        raise BadGenesis(f"a genesis names at most {KNOWN_HEADS_MAX} earlier heads")
+    if len(heads) > (heads_max := CHAINED_HEADS_MAX if root.is_chained else KNOWN_HEADS_MAX):
+        raise BadGenesis(f"a genesis names at most {heads_max} earlier heads")
     certificate = parse_device_certificate(der, root)
     return Genesis(certificate, nonce, Lane(lane), tuple(map(parse_known_head, heads)), entry, decoded.time_ms)
 

@@ -12,14 +12,17 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from mesh.core.certificate import (
     BINDING_OID,
+    QUOTA_OID,
     RECEIPT_SERIES_BYTES,
     RECEIPT_SERIES_OID,
     TEST_EVENT_OID,
     DeviceCertificate,
+    SignedQuota,
     VenueRoot,
     encode_binding,
     parse_device_certificate,
 )
+from mesh.core.codec import encode
 from mesh.core.kinds import Role
 from mesh.limits import NAME_BYTES_MAX
 
@@ -30,14 +33,16 @@ _NULL: Final = b"\x05\x00"
 """DER NULL, the value of an extension that is only a flag."""
 
 
-def issue_root(key: Ed25519PrivateKey, *, venue: str, serial: int, is_test: bool = False) -> bytes:
+def issue_root(
+    key: Ed25519PrivateKey, *, venue: str, serial: int, is_test: bool = False, quota: SignedQuota | None = None
+) -> bytes:
     """Return an event's self-signed root as DER. `venue` has 1 to 64 characters; `serial` is random, 1 to 159 bits.
 
     The name is truncated to 64 bytes here, and stored in full in the venue configuration. `is_test` adds a
-    non-critical extension, which earlier versions ignore.
+    non-critical extension, which earlier versions ignore. `quota` makes it the root of a chained mesh.
     """
     name = _common_name(venue.encode("utf-8")[:NAME_BYTES_MAX].decode("utf-8", "ignore"))
-    builder = _builder(name, name, key.public_key(), serial)
+    builder = _builder(name, name, key.public_key(), serial, quota)
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(_usage(authority=True), critical=True)
     if is_test:
@@ -46,7 +51,7 @@ def issue_root(key: Ed25519PrivateKey, *, venue: str, serial: int, is_test: bool
     return builder.add_extension(identifier, critical=False).sign(key, None).public_bytes(Encoding.DER)
 
 
-def issue_device(
+def issue_device(  # noqa: PLR0913 - one keyword per field of the certificate
     key: Ed25519PrivateKey,
     root: VenueRoot,
     *,
@@ -56,10 +61,11 @@ def issue_device(
     roles: frozenset[Role],
     serial: int,
     receipt_series: int = 1,
+    quota: SignedQuota | None = None,
 ) -> DeviceCertificate:
     """Issue a device certificate and validate it as a peer would. Raises `PeerError` if peers would reject it."""
     issuer = x509.load_der_x509_certificate(root.der).subject
-    builder = _builder(_common_name(name), issuer, Ed25519PublicKey.from_public_bytes(link_key), serial)
+    builder = _builder(_common_name(name), issuer, Ed25519PublicKey.from_public_bytes(link_key), serial, quota)
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
     builder = builder.add_extension(_usage(authority=False), critical=True)
     both_ends = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
@@ -73,13 +79,15 @@ def issue_device(
     if receipt_series > 1:
         series = x509.UnrecognizedExtension(RECEIPT_SERIES_OID, receipt_series.to_bytes(RECEIPT_SERIES_BYTES, "big"))
         builder = builder.add_extension(series, critical=False)
-    binding = x509.UnrecognizedExtension(BINDING_OID, encode_binding(log_key, roles))
+    binding = x509.UnrecognizedExtension(BINDING_OID, encode_binding(log_key, roles, root.binding_version))
     certificate = builder.add_extension(binding, critical=False).sign(key, None)
     return parse_device_certificate(certificate.public_bytes(Encoding.DER), root)
 
 
-def _builder(subject: x509.Name, issuer: x509.Name, key: Ed25519PublicKey, serial: int) -> x509.CertificateBuilder:
-    return (
+def _builder(
+    subject: x509.Name, issuer: x509.Name, key: Ed25519PublicKey, serial: int, quota: SignedQuota | None
+) -> x509.CertificateBuilder:
+    builder = (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
@@ -88,6 +96,9 @@ def _builder(subject: x509.Name, issuer: x509.Name, key: Ed25519PublicKey, seria
         .not_valid_before(NOT_BEFORE)
         .not_valid_after(NOT_AFTER)
     )
+    if quota is not None:
+        builder = builder.add_extension(x509.UnrecognizedExtension(QUOTA_OID, encode([*quota])), critical=False)
+    return builder
 
 
 def _folded(name: str) -> str:

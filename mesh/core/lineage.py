@@ -1,9 +1,15 @@
-"""The order of one author's logs."""
+"""The order of one author's logs.
+
+A payment device lists all its earlier logs in each genesis, which takes quadratic space. In a *chained* mesh, a genesis
+lists only the heads of its lane that no other genesis lists, usually one, and its nonce has the log's number.
+"""
 
 from __future__ import annotations
 
-from mesh.core.chain import Genesis
+from mesh.core.chain import Genesis, KnownHead
+from mesh.core.kinds import Lane
 from mesh.core.log_flags import stated_log_number
+from mesh.limits import CHAINED_HEADS_MAX
 
 
 def log_number(genesis: Genesis) -> int:
@@ -21,3 +27,31 @@ def log_order(genesis: Genesis) -> tuple[int, int, bytes]:
     The clock only breaks ties, which arise when the author is restored from a backup.
     """
     return log_number(genesis), genesis.time_ms, genesis.nonce
+
+
+class Lineage:
+    """A member's own logs, including those that peers have returned. One thread may record while another asks."""
+
+    def __init__(self, *, is_chained: bool) -> None:
+        self._is_chained = is_chained
+        self._logs: dict[bytes, tuple[Genesis, KnownHead]] = {}
+        self._newest: dict[Lane, Genesis] = {}
+        self.next_number = 0
+
+    def record(self, genesis: Genesis, head: KnownHead) -> None:
+        self.next_number = max(self.next_number, log_number(genesis) + 1)
+        self._newest[genesis.lane] = max(genesis, self._newest.get(genesis.lane, genesis), key=log_order)
+        self._logs[head.log_id] = genesis, head
+
+    def is_newest(self, log_id: bytes) -> bool:
+        """Return True if a recorded log is the last of its lane."""
+        genesis, _ = self._logs[log_id]
+        return genesis == self._newest[genesis.lane]
+
+    def predecessors(self, lane: Lane) -> list[KnownHead]:
+        """Return the heads for a new genesis, oldest first. Any that do not fit are left to the next one."""
+        logs = sorted(self._logs.copy().values(), key=lambda log: log_order(log[0]))
+        if not self._is_chained:
+            return [head for _, head in logs]
+        listed = {head.id for genesis, _ in logs for head in genesis.known_heads}
+        return [head for genesis, head in logs if genesis.lane is lane and head.id not in listed][-CHAINED_HEADS_MAX:]

@@ -50,6 +50,12 @@ def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None)
     return start + random_nonce[len(start) :]
 
 
+def numbered_nonce(random_nonce: bytes, number: int) -> bytes:
+    """Overwrite the beginning of a random nonce with a log's number, or with the highest that fits."""
+    start = _PREFIX + bytes([LogFlag.NUMBERS_LOGS]) + min(number, 256**_NUMBER_BYTES - 1).to_bytes(_NUMBER_BYTES, "big")
+    return start + random_nonce[len(start) :]
+
+
 def has_flag(genesis: Genesis, flag: LogFlag) -> bool:
     return genesis.nonce.startswith(_PREFIX) and genesis.nonce[len(_PREFIX)] & flag.value != 0
 

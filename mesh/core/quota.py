@@ -47,6 +47,15 @@ def quota_of(roles: frozenset[Role], lane: Lane) -> Quota:
     )
 
 
+def _device_quota(device: DeviceCertificate, lane: Lane) -> Quota:
+    default, signed = quota_of(device.roles, lane), device.quota
+    if signed is None:
+        return default
+    if lane is Lane.MONEY:
+        return Quota(signed.logs, signed.size_bytes or default.size_bytes)
+    return Quota(max(signed.logs, default.logs), default.size_bytes)
+
+
 @dataclass(slots=True)
 class Usage:
     """The storage that one device uses in one lane at this replica. The counts only grow."""
@@ -119,7 +128,7 @@ class Quotas:
         """Return the live usage record of one device and lane."""
         usage = self._usage.get((device.serial, lane))
         if usage is None:
-            usage = self._usage[device.serial, lane] = Usage(device, lane, quota_of(device.roles, lane))
+            usage = self._usage[device.serial, lane] = Usage(device, lane, _device_quota(device, lane))
         return usage
 
     def charge(self, genesis: Genesis, log_id: bytes, size_bytes: int) -> Usage:

@@ -8,6 +8,8 @@
 * The list is the *cutoff* (`cut`): the last trusted entry of each log, sorted by log id. Only those entries and their
   ancestors are valid. Unlisted logs of the device are untrusted.
 * The venue root signs ``"tapmesh/revocation/1" || CBOR [1, serial, number, cut]``, so any device may relay it.
+* A *chained* statement, version 2, also keeps the heads that the genesis of each kept log lists, and so on. A position
+  in the statement overrides those, and `EXCLUDED` ends the chain. Only a chained mesh accepts it.
 
 Statements merge independently of their order (docs/spec/revocation.md):
 
@@ -26,12 +28,15 @@ import nacl.bindings
 import nacl.exceptions
 
 from mesh.core.certificate import SERIAL_BITS_MAX, VenueRoot
+from mesh.core.chain import Genesis
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES, Position
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, NO_PREV, SIGNATURE_BYTES, Position
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 
 STATEMENT_VERSION: Final = 1
+CHAINED_STATEMENT_VERSION: Final = 2
+EXCLUDED: Final = Position(0, NO_PREV)
 STATEMENT_DOMAIN: Final = b"tapmesh/revocation/1"
 
 
@@ -51,13 +56,14 @@ class RevocationStatement:
     number: int
     cut: Mapping[bytes, Position]
     body: bytes
+    is_chained: bool = False
 
 
 def sign_revocation(
-    sign: Callable[[bytes], bytes], *, serial: int, number: int, cut: Mapping[bytes, Position]
+    sign: Callable[[bytes], bytes], *, serial: int, number: int, cut: Mapping[bytes, Position], is_chained: bool = False
 ) -> bytes:
     """Return the signed encoding. `sign` must use the venue's root key. Field limits are not checked."""
-    fields = _fields(serial, number, cut)
+    fields = _fields(CHAINED_STATEMENT_VERSION if is_chained else STATEMENT_VERSION, serial, number, cut)
     return encode([*fields, sign(STATEMENT_DOMAIN + encode(fields))])
 
 
@@ -68,11 +74,12 @@ def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
             pass
         case _:
             raise BadStatement("a revocation is [1, serial, number, cut, signature]")
-    if version != STATEMENT_VERSION:
+    is_chained = root.is_chained and version == CHAINED_STATEMENT_VERSION
+    if version != STATEMENT_VERSION and not is_chained:
         raise BadStatement(f"a revocation of version {version} is not known here: update this program")
     cut = _parse_cutoff(positions)
-    statement = RevocationStatement(_serial(serial), _number(number), cut, body)
-    message = STATEMENT_DOMAIN + encode(_fields(statement.serial, statement.number, cut))
+    statement = RevocationStatement(_serial(serial), _number(number), cut, body, is_chained)
+    message = STATEMENT_DOMAIN + encode(_fields(version, statement.serial, statement.number, cut))
     if len(signature) != SIGNATURE_BYTES:
         raise BadStatement(f"a signature has {SIGNATURE_BYTES} bytes")
     try:
@@ -92,9 +99,9 @@ def is_encoded_serial(value: Value) -> TypeGuard[bytes]:
     return isinstance(value, bytes) and 0 < int.from_bytes(value).bit_length() <= SERIAL_BITS_MAX and value[0] != 0
 
 
-def _fields(serial: int, number: int, cut: Mapping[bytes, Position]) -> list[Value]:
+def _fields(version: int, serial: int, number: int, cut: Mapping[bytes, Position]) -> list[Value]:
     positions: list[Value] = [[log_id, cut[log_id].seq, cut[log_id].id] for log_id in sorted(cut)]
-    return [STATEMENT_VERSION, encode_serial(serial), number, positions]
+    return [version, encode_serial(serial), number, positions]
 
 
 def _serial(data: bytes) -> int:
@@ -128,25 +135,56 @@ def _parse_cutoff(positions: list[Value]) -> dict[bytes, Position]:
     return cut
 
 
+class _Cutoff:
+    """The positions that a chained statement keeps, as far as the known geneses show them."""
+
+    def __init__(self, statement: RevocationStatement, geneses: Mapping[bytes, Genesis]) -> None:
+        self._statement, self._geneses = statement, geneses
+        self.positions = {log_id: position for log_id, position in statement.cut.items() if position != EXCLUDED}
+        self.follow(*self.positions)
+
+    def follow(self, *log_ids: bytes) -> list[bytes]:
+        """Follow the chain back from these logs. Return the logs whose position was added or raised."""
+        pending, changed = [log_id for log_id in log_ids if log_id in self.positions], []
+        while pending:
+            genesis = self._geneses.get(pending.pop())
+            for head in genesis.known_heads if genesis else ():
+                known, position = self.positions.get(head.log_id), Position(head.seq, head.id)
+                if head.log_id not in self._statement.cut and (known is None or known < position):
+                    self.positions[head.log_id] = position
+                    pending.append(head.log_id)
+                    changed.append(head.log_id)
+        return changed
+
+
 class Revocations:
     """The revocations in force. `serial in revocations` tests whether a certificate is revoked."""
 
     def __init__(self, statements: Iterable[RevocationStatement] = ()) -> None:
         self._in_force: dict[int, dict[bytes, RevocationStatement]] = {}
+        self._geneses: dict[int, dict[bytes, Genesis]] = {}
+        """By serial and log id."""
+        self._chained: dict[int, dict[bytes, _Cutoff]] = {}
+        """The chained statements in force, by serial and encoding."""
         for statement in statements:
             self.add(statement)
 
+    def link(self, log_id: bytes, genesis: Genesis) -> list[bytes]:
+        """Record a stored genesis. Return the logs to which it extends a chained cutoff."""
+        serial = genesis.certificate.serial
+        self._geneses.setdefault(serial, {})[log_id] = genesis
+        return [other for cutoff in self._chained.get(serial, {}).values() for other in cutoff.follow(log_id)]
+
     def add(self, statement: RevocationStatement) -> bool:
         """Merge a verified statement. Return True if that changes the statements in force."""
-        in_force = self._in_force.get(statement.serial)
-        if in_force is not None:
-            number = next(iter(in_force.values())).number
-            if statement.number < number or statement.body in in_force:
-                return False
-            if statement.number == number:
-                in_force[statement.body] = statement
-                return True
-        self._in_force[statement.serial] = {statement.body: statement}
+        serial, number = statement.serial, self.number(statement.serial)
+        if statement.number < number or statement.body in self._in_force.get(serial, ()):
+            return False
+        if statement.number > number:
+            self._in_force[serial], self._chained[serial] = {}, {}
+        self._in_force[serial][statement.body] = statement
+        if statement.is_chained:
+            self._chained[serial][statement.body] = _Cutoff(statement, self._geneses.setdefault(serial, {}))
         return True
 
     def __bool__(self) -> bool:
@@ -168,4 +206,7 @@ class Revocations:
 
     def cuts(self, serial: int, log_id: bytes) -> tuple[Position | None, ...]:
         """Return the log's cutoff under each statement in force, or None for a statement that omits the log."""
-        return tuple(statement.cut.get(log_id) for statement in self.holding(serial))
+        return tuple(
+            (self._chained[serial][statement.body].positions if statement.is_chained else statement.cut).get(log_id)
+            for statement in self.holding(serial)
+        )

@@ -16,7 +16,8 @@ from typing import Final, Literal, TypeAlias
 from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
-from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce
+from mesh.core.lineage import Lineage
+from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce, numbered_nonce
 from mesh.ports import EntrySigner
 
 ACKNOWLEDGEMENTS: Final = "acknowledgements"
@@ -69,6 +70,8 @@ class OpenLogs:
         """The last committed entry of each slot."""
         self.night: int | None = None
         """The night that each new genesis states."""
+        self.lineage: Lineage | None = None
+        """If set, it numbers each new log and chooses the heads that its genesis lists."""
         self._money_flags = LogFlag(0)
         self._recovered = RecoveredLogs()
         self._geneses: dict[LogSlot, KnownHead] = {}
@@ -116,6 +119,10 @@ class OpenLogs:
 
     def _genesis_body(self, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
         lane, flags = (slot, LogFlag(0)) if isinstance(slot, Lane) else (Lane.CONTROL, _ACKNOWLEDGEMENT_FLAGS)
+        if self.lineage is not None:
+            known = self.lineage.predecessors(lane)
+            nonce = numbered_nonce(random_nonce, self.lineage.next_number)
+            return encode_genesis(self._certificate, nonce, lane, known)
         flags |= LogFlag.READS_ACK_BATCHES | (self._money_flags if lane is Lane.MONEY else 0)
         return encode_genesis(self._certificate, flagged_nonce(flags, random_nonce, self.night), lane, known)
 

@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from mesh.core.lineage import Lineage
 from mesh.device.own_logs import EntryDraft
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
@@ -20,6 +21,8 @@ from mesh.shell.storage.own_logs import LogWriter
 
 _QUOTA_SHARE_MAX: Final = 0.99
 """No entry begins beyond this, so that peers never refuse one."""
+_OVERTAKINGS_MAX: Final = 8
+"""Further logs that a run opens to follow returned ones. Two running copies would take turns without end."""
 _HEADER_BYTES_MAX: Final = ENTRY_BYTES_MAX - ENTRY_BODY_BYTES_MAX
 
 
@@ -37,8 +40,9 @@ class _Request:
 class Appender:
     """Writes a member's entries in the order of the calls, while :meth:`run` runs."""
 
-    def __init__(self, host: Host) -> None:
-        self._host = host
+    def __init__(self, host: Host, lineage: Lineage) -> None:
+        self._host, self._lineage = host, lineage
+        self._overtakings = 0
         self._queue: dict[_Request, None] = {}
         self._queued = trio.Event()
 
@@ -89,7 +93,7 @@ class Appender:
         for request in requests:
             sizes = [len(draft.body) + _HEADER_BYTES_MAX for draft in request.drafts]
             last_starts_at = (usage.size_bytes + sum(sizes[:-1])) / usage.quota.size_bytes
-            if max(usage.share, last_starts_at) < _QUOTA_SHARE_MAX:
+            if last_starts_at < _QUOTA_SHARE_MAX:
                 usage.size_bytes += sum(sizes)
                 admitted.append(request)
             else:
@@ -103,9 +107,22 @@ class Appender:
             for request in requests:
                 request.finish(list(islice(entries, len(request.drafts))))
 
-    def _write(self, drafts: Sequence[EntryDraft], writer: LogWriter) -> list[Entry]:
-        if (head := writer.head(APPLICATION_LANE)) is not None and head.log_id in self._host.node.untrusted_from:
+    def _choose_log(self, writer: LogWriter) -> None:
+        """Leave a log that has forked, or that would sort before those that peers returned after a restore."""
+        node, usage = self._host.node, self._host.usage(APPLICATION_LANE)
+        head, runs_left = writer.head(APPLICATION_LANE), usage.quota.logs - len(usage.used_logs)
+        if head is None or head.log_id in node.untrusted_from or runs_left < 0:
+            if runs_left <= 0:
+                raise LocalError(
+                    f"{usage.device.name} has used up its quota of {usage.quota.logs:,} runs; enrol a new member"
+                )
             writer.finish(APPLICATION_LANE)
+        elif runs_left and self._overtakings < _OVERTAKINGS_MAX and not self._lineage.is_newest(head.log_id):
+            self._overtakings += 1
+            writer.finish(APPLICATION_LANE)
+
+    def _write(self, drafts: Sequence[EntryDraft], writer: LogWriter) -> list[Entry]:
+        self._choose_log(writer)
         (appended,), name = writer.append_all(drafts), self._host.certificate.name
         return [
             Entry(name, appended.log_id, seq, identifier, time_ms, kind, body)

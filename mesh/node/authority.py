@@ -6,14 +6,17 @@ import shutil
 from collections.abc import Iterable
 from os import PathLike
 from pathlib import Path
+from typing import Final
 
-from mesh.core.certificate import DeviceCertificate
+from mesh.core.certificate import DeviceCertificate, SignedQuota
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import EnrolmentResponse
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.errors import LocalError, TapmeshError
+from mesh.limits import REVOCATION_CUT_LOGS_MAX, SIGNED_QUOTA_BYTES_MAX, SIGNED_QUOTA_BYTES_MIN, SIGNED_QUOTA_LOGS_MAX
+from mesh.node.cutoff import compress_cutoff
 from mesh.node.directories import mark_directory, require_directory
 from mesh.node.events import Entry
 from mesh.node.host import IndexHost
@@ -22,6 +25,8 @@ from mesh.node.member import Node, host_of
 from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
 from mesh.shell.identity.enrolment import install_certificate, make_device
 from mesh.shell.identity.restore_detection import record_location
+
+_DEFAULT_QUOTA: Final = SignedQuota(logs=50_000, size_bytes=None)
 
 
 class Authority:
@@ -44,26 +49,39 @@ class Authority:
             record_location(self._registry.directory / ROOT_KEY_FILE)
 
     @classmethod
-    def create(cls, directory: str | PathLike[str], name: str) -> Authority:
+    def create(
+        cls, directory: str | PathLike[str], name: str, *, quota_runs: int | None = None, quota_bytes: int | None = None
+    ) -> Authority:
         """Create a mesh with a new root key.
 
         Args:
             directory: Where to keep the key. It must not exist, but its parent must.
             name: The name in the root certificate, with 1 to 64 bytes.
+            quota_runs: How often each member may be opened to write, up to 100,000. The default is 50,000.
+            quota_bytes: How much each member may write, from 4 MiB to 256 GiB. The default is 128 MiB. An entry counts
+                as its body and about 140 bytes.
 
         Returns:
             The new authority.
 
         Raises:
+            TypeError, ValueError: A quota is not an integer, or is out of range.
             LocalError: The name is invalid, or the directory cannot be created.
         """
         if (problem := check_device_name(name)) is not None:
             raise LocalError(f"invalid name {name!r}: {problem}")
-        create_authority(Path(directory), name)
+        create_authority(Path(directory), name, quota=_override_quota(_DEFAULT_QUOTA, quota_runs, quota_bytes))
         mark_directory(Path(directory), "authority")
         return cls(directory)
 
-    def enrol(self, directory: str | PathLike[str], name: str) -> None:
+    def enrol(
+        self,
+        directory: str | PathLike[str],
+        name: str,
+        *,
+        quota_runs: int | None = None,
+        quota_bytes: int | None = None,
+    ) -> None:
         """Create a member's keys and certificate. Move the directory to the member's machine; it is a secret.
 
         Other members need not be told: they accept every certificate of their authority that is not revoked.
@@ -71,10 +89,12 @@ class Authority:
         Args:
             directory: The member's directory, for `open_node`. It must not exist, but its parent must.
             name: The member's name, with 1 to 64 bytes. It can never be used again in this mesh.
+            quota_runs, quota_bytes: Replace those of :meth:`create` for this member.
 
         Raises:
-            LocalError: The name is invalid or resembles a member's, the directory cannot be created, or the authority
-                was copied (see `moved`). Nothing was changed.
+            TypeError, ValueError: A quota is not an integer, or is out of range.
+            LocalError: The name is invalid or resembles a member's, the directory cannot be created, the authority
+                was copied (see `moved`), or the mesh is too old to set a quota. Nothing was changed.
         """
         registry, path = self._registry, Path(directory)
         if registry.is_restored:
@@ -84,9 +104,14 @@ class Authority:
             )
         if (taken := self._find(name)) is not None:
             raise LocalError(f"{taken.name!r} is already enrolled; choose another name")
+        quota = None
+        if quota_runs is not None or quota_bytes is not None:
+            if registry.root.quota is None:
+                raise LocalError("an earlier release created this mesh, so its quota is fixed; create a new mesh")
+            quota = _override_quota(registry.root.quota, quota_runs, quota_bytes)
         request = make_device(path, name)
         try:
-            certificate = registry.sign_request(request, frozenset({Role.READER}))
+            certificate = registry.sign_request(request, frozenset({Role.READER}), quota)
         except TapmeshError:
             shutil.rmtree(path)
             raise
@@ -108,6 +133,7 @@ class Authority:
         Raises:
             TypeError: `keep` has something other than entries.
             LocalError: There is no such member, or `node` is revoked or belongs to that member or to another mesh.
+                Or more than 512 runs are kept, and they have hundreds of gaps or `node` lacks some.
         """
         host = host_of(node)
         await host.calls.run(self._revoke, name, node, None if keep is None else list(keep))
@@ -130,11 +156,15 @@ class Authority:
             cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}
         else:
             cutoff = _last_positions(keep, member.name)
+        if is_chained := len(cutoff) > REVOCATION_CUT_LOGS_MAX and registry.root.is_chained:
+            cutoff = compress_cutoff(cutoff, {log_id: log.genesis for log_id, log in host.node.frontier.logs.items()})
         numbers = [statement.number for statement in registry.revocations() if statement.serial == member.serial]
         # The highest number wins. Taking it from the clock outranks statements that a restored registry has forgotten.
         now_s = host.surroundings.unix_ms() // 1000
         number = max([host.node.revocations.number(member.serial), now_s, *numbers]) + 1
-        body = sign_revocation(registry.key.sign, serial=member.serial, number=number, cut=cutoff)
+        body = sign_revocation(
+            registry.key.sign, serial=member.serial, number=number, cut=cutoff, is_chained=is_chained
+        )
         registry.store_revocation(parse_revocation(body, registry.root))
         await host.append(Lane.CONTROL, Kind.REVOCATION, body)
 
@@ -142,10 +172,26 @@ class Authority:
         return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)
 
 
+def _override_quota(default: SignedQuota, runs: int | None, size_bytes: int | None) -> SignedQuota:
+    for keyword, value, low, high in (
+        ("quota_runs", runs, 1, SIGNED_QUOTA_LOGS_MAX),
+        ("quota_bytes", size_bytes, SIGNED_QUOTA_BYTES_MIN, SIGNED_QUOTA_BYTES_MAX),
+    ):
+        if value is not None and type(value) is not int:
+            raise TypeError(f"{keyword} must be an integer, not {type(value).__name__}")
+        if value is not None and not low <= value <= high:
+            raise ValueError(f"{keyword} must be from {low:,} to {high:,}, not {value:,}")
+    return SignedQuota(runs or default.logs, size_bytes or default.size_bytes)
+
+
 async def _trusted_head(host: IndexHost, log_id: bytes) -> Position | None:
     """Return a log's last trusted entry that is stored without a gap, unless that is only its genesis."""
-    stored_to = max((head.seq for head in host.node.frontier.logs[log_id].heads()), default=0)
-    seq = min(stored_to, host.index.trust.log_trust(log_id).counted_to or 0)
+    head = max(host.node.frontier.logs[log_id].heads(), default=None)
+    if head is None or head.seq == 0:
+        return None
+    if host.index.trust.counts(log_id, head.seq, head.id):
+        return head
+    seq = min(head.seq, host.index.trust.log_trust(log_id).counted_to or 0)
     identifiers = map(entry_id, await host.read_entry(log_id, seq) if seq else ())
     return next((Position(seq, one) for one in identifiers if host.index.trust.counts(log_id, seq, one)), None)
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 import trio
 
+from mesh.core.chain import KnownHead
+from mesh.core.lineage import Lineage
 from mesh.core.tables import Tables
 from mesh.node.appender import Appender
 from mesh.node.calls import Calls, MakeCalls
@@ -41,7 +44,8 @@ class IndexHost(Host):
             runtime=SYSTEM_RUNTIME,
         )
         self.on_notice = _log_notice
-        self.calls, self.appender = make_calls(identity.certificate.name), Appender(self)
+        self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
+        self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
         self.errors = LastErrors()
         self.followers = trio.lowlevel.ParkingLot()
         self._synced_links: set[int] = set()
@@ -60,6 +64,20 @@ class IndexHost(Host):
     def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
         self._synced_links.discard(link)
         return super().link_ended(link, reason, has_failed=has_failed)
+
+    async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:
+        for log_id in self.node.frontier.logs:
+            self._record_if_own(log_id)
+        await super().run(nursery, effects)
+
+    def _on_accepted(self, accepted: events.Accepted) -> None:
+        super()._on_accepted(accepted)
+        self._record_if_own(accepted.run.log_id)
+
+    def _record_if_own(self, log_id: bytes) -> None:
+        log = self.node.frontier.logs[log_id]
+        if log.genesis.certificate.serial == self.certificate.serial and (head := max(log.heads(), default=None)):
+            self._lineage.record(log.genesis, KnownHead(log_id, head.seq, head.id))
 
     def _apply_effect(self, effect: events.Effect) -> None:
         super()._apply_effect(effect)

@@ -38,7 +38,7 @@ class LogIndex:
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> None:
         self.trust.open_log(log_id, genesis.certificate.serial)
-        self.touch(log_id)
+        self.touch(*self.trust.link(log_id, genesis), log_id)
 
     def fold(self, batch: EntryBatch, genesis: Genesis, untrusted_from: int | None) -> None:
         self.open_log(batch.log_id, genesis)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from mesh.core.lineage import log_number
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
 
@@ -34,4 +35,4 @@ class UnreadLogs:
     def _age_order(self, log_id: bytes) -> tuple[int, int]:
         """The time breaks ties, which arise when a member is restored from a backup."""
         genesis = self._logs[log_id].genesis
-        return len(genesis.known_heads), genesis.time_ms
+        return log_number(genesis), genesis.time_ms

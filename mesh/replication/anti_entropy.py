@@ -26,7 +26,7 @@ from typing import Final
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.errors import PeerError
-from mesh.limits import BUCKETS_COUNT, FRONTIER_LOGS_PER_FRAME_MAX, LOGS_MAX
+from mesh.limits import BUCKETS_COUNT, CHAINED_LOGS_MAX, FRONTIER_LOGS_PER_FRAME_MAX, LOGS_MAX
 from mesh.replication import messages
 from mesh.replication.backlog import BacklogMonitor
 from mesh.replication.digest_exchange import DigestAction, DigestExchange
@@ -261,8 +261,9 @@ class AntiEntropy:
         link = self._links[link_id]
         link.has[log_id] = head
         self._backlog.on_advertised(link.peer.serial, log_id, head)
-        if len(link.has) > LOGS_MAX + len(self._frontier.logs):
-            raise TooManyAdvertisedLogs(f"the peer advertises more than {LOGS_MAX} logs")
+        logs_max = LOGS_MAX if link.peer.quota is None else CHAINED_LOGS_MAX
+        if len(link.has) > logs_max + len(self._frontier.logs):
+            raise TooManyAdvertisedLogs(f"the peer advertises more than {logs_max} logs")
 
 
 @dataclass(frozen=True, slots=True)

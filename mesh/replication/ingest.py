@@ -128,8 +128,8 @@ class Ingester:
         if not self.admission.admit(genesis, batch):
             return False
         if batch.log_id not in self.frontier.logs:
-            self.quarantine_if_revoked(self.frontier.open_log(batch.log_id, genesis))
-            if len(self.frontier.logs) == LOGS_MAX + 1:
+            self.open_log(batch.log_id, genesis)
+            if len(self.frontier.logs) == LOGS_MAX + 1 and not self._root.is_chained:
                 effects.append(Note(f"this venue has more than {LOGS_MAX} logs: upgrade devices that refuse new ones"))
             if batch.first_seq:
                 self._ingest(validate_batch(batch.log_id, [genesis.entry]), effects)
@@ -147,6 +147,13 @@ class Ingester:
             self._place(part, placement.place(log, part), effects)
             # Join at once. Otherwise the next part would extend a detached segment, at a signature check per entry.
             self._connect_detached(log, effects)
+
+    def open_log(self, log_id: bytes, genesis: Genesis) -> LogState:
+        log = self.frontier.open_log(log_id, genesis)
+        self.quarantine_if_revoked(log)
+        if any(map(self.admission.was_refused, self.revocations.link(log_id, genesis))):
+            self.admission.reconsider()
+        return log
 
     def quarantine_if_revoked(self, log: LogState) -> None:
         if log.genesis.certificate.serial in self.revocations:
@@ -332,8 +339,7 @@ class Ingester:
         log = self.frontier.logs.get(batch.log_id)
         if log is None:
             self.own.add(batch.log_id)
-            log = self.frontier.open_log(batch.log_id, parse_genesis(batch.entries[0], self._root))
-            self.quarantine_if_revoked(log)
+            log = self.open_log(batch.log_id, parse_genesis(batch.entries[0], self._root))
             branch = self.frontier.add_branch(batch, None, attached=True)
         else:
             branch = log.branches[OWN_BRANCH]

@@ -176,8 +176,7 @@ class Node:
     def restore(self, log_id: bytes, genesis: Genesis, branches: list[Branch], *, own: bool) -> list[Effect]:
         """Load a stored log at startup. It was validated when it was first accepted."""
         effects: list[Effect] = []
-        log = self.frontier.open_log(log_id, genesis)
-        self._ingester.quarantine_if_revoked(log)
+        log = self._ingester.open_log(log_id, genesis)
         for branch in branches:
             # Copy, because the frontier thins the tips, which the caller still needs to validate stored batches.
             self.frontier.restore_branch(log_id, replace(branch))

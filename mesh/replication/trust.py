@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from mesh.core.chain import EntryBatch
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.revocation import Revocations, RevocationStatement
 from mesh.core.tables import Tables
@@ -72,6 +72,14 @@ class TrustView:
         """Register a log's author. Call this before folding any of its entries."""
         if log_id not in self._logs:
             self._logs[log_id] = _Log(serial, EntryIds(log_id, self._pages))
+
+    def link(self, log_id: bytes, genesis: Genesis) -> list[bytes]:
+        """Follow chained revocations through a genesis. Return the opened logs whose cutoff has changed."""
+        changed = [other for other in self.revocations.link(log_id, genesis) if other in self._logs]
+        for other in changed:
+            self._logs[other].chains = None
+            self.version += 1
+        return changed
 
     def fold(self, run: EntryBatch) -> None:
         """Add a batch of an opened log of any lane."""

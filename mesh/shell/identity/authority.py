@@ -33,7 +33,7 @@ from typing import Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
+from mesh.core.certificate import DeviceCertificate, SignedQuota, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.device_name import plain_name, same_device_name
 from mesh.core.enrolment import EnrolmentRequest
 from mesh.core.issuance import issue_device, issue_root
@@ -148,7 +148,9 @@ class Authority:
                 ConfirmMove().phrase(": '{}'", ", confirm the move", venue=venue),
             )
 
-    def sign_request(self, request: EnrolmentRequest, roles: frozenset[Role]) -> DeviceCertificate:
+    def sign_request(
+        self, request: EnrolmentRequest, roles: frozenset[Role], quota: SignedQuota | None = None
+    ) -> DeviceCertificate:
         """Issue a certificate and add it to the registry, or raise `LocalError` without signing."""
         if not roles:
             raise NoRoles("a device needs at least one role")
@@ -165,6 +167,7 @@ class Authority:
                 roles=roles,
                 serial=x509.random_serial_number(),
                 receipt_series=_next_receipt_series(request.name, issued) if roles & SELLING else 1,
+                quota=quota,
             )
             write_certificate(self._issued_path(certificate), certificate.der)
         return certificate
@@ -225,13 +228,17 @@ def check_not_issued(
             )
 
 
-def create_authority(directory: Path, venue: str, *, is_test: bool = False) -> Authority:
+def create_authority(
+    directory: Path, venue: str, *, is_test: bool = False, quota: SignedQuota | None = None
+) -> Authority:
     """Make a new root key and root certificate in `directory`, which must not exist; `is_test` for a test event."""
     make_new_directory(directory)
     make_new_directory(directory / ISSUED_DIRECTORY)
     create_key_file(directory / ROOT_KEY_FILE)
     key = load_private_key(directory / ROOT_KEY_FILE)
-    root = parse_venue_root(issue_root(key, venue=venue, serial=x509.random_serial_number(), is_test=is_test))
+    root = parse_venue_root(
+        issue_root(key, venue=venue, serial=x509.random_serial_number(), is_test=is_test, quota=quota)
+    )
     write_certificate(directory / ROOT_FILE, root.der)
     record_location(directory / ROOT_KEY_FILE)
     return Authority(directory, root, key)
