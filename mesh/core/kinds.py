@@ -118,6 +118,8 @@ class Kind(IntEnum):
     """A manager's statement that a revoked device is back in safe hands, or its withdrawal; control lane."""
     ADJUSTED_STATEMENT = 62
     """A TRADER_STATEMENT whose totals include managers' corrections; control lane."""
+    KEY_GRANT = 64
+    """A library authority's signed distribution of a secret for folders and phones; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

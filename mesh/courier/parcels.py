@@ -23,10 +23,11 @@ from mesh.core.bundle_key import KEY_ID_BYTES, key_id
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, first_bad_signature, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode_array, encode
-from mesh.core.entry import LOG_ID_BYTES, BadSignature, entry_id
+from mesh.core.entry import LOG_ID_BYTES, BadSignature, entry_id, verify_signature
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BYTES_MAX, ENTRY_SEQ_MAX, PARCEL_BYTES_MAX
 from mesh.replication.events import BatchImported
+from mesh.replication.ingest import authenticate
 
 PARCEL_VERSION: Final = 1
 NONCE_BYTES: Final = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
@@ -89,10 +90,13 @@ def split_parcel(parcel: bytes, bytes_max: int = PARCEL_BYTES_MAX) -> tuple[byte
             raise BadParcel("an encrypted chunk must be [1, key id, nonce, ciphertext]")
 
 
-def decrypt_chunk(name: ChunkName, parcel: bytes, keys: Mapping[bytes, bytes], root: VenueRoot) -> BatchImported:
+def decrypt_chunk(
+    name: ChunkName, parcel: bytes, keys: Mapping[bytes, bytes], root: VenueRoot, *, tip_only: bool = False
+) -> BatchImported:
     """Decrypt a parcel and verify all its signatures. `keys` maps key ids to keys.
 
-    Raise `UnknownKey` if its key is not among them, and another `PeerError` if the parcel is invalid.
+    Raise `UnknownKey` if its key is not among them, and another `PeerError` if the parcel is invalid. With
+    `tip_only`, authenticate it like a batch from a link, and leave the other signatures to the background verifier.
     """
     identifier, nonce, ciphertext = split_parcel(parcel)
     if identifier not in keys:
@@ -105,17 +109,24 @@ def decrypt_chunk(name: ChunkName, parcel: bytes, keys: Mapping[bytes, bytes], r
         raise BadParcel("the chunk was modified in transit or does not match its name") from error
     match decode_array(plaintext, bytes_max=PARCEL_BYTES_MAX):
         case [bytes(genesis_entry), int(count), bytes(entries)] if len(genesis_entry) <= ENTRY_BYTES_MAX:
-            return _verify_chunk(name, genesis_entry, validate_batch(name.log_id, split_batch(count, entries)), root)
+            return _verify_chunk(
+                name, genesis_entry, validate_batch(name.log_id, split_batch(count, entries)), root, tip_only
+            )
         case _:
             raise BadParcel("a decrypted chunk must be [genesis, count, entries]")
 
 
-def _verify_chunk(name: ChunkName, genesis_entry: bytes, batch: EntryBatch, root: VenueRoot) -> BatchImported:
+def _verify_chunk(
+    name: ChunkName, genesis_entry: bytes, batch: EntryBatch, root: VenueRoot, tip_only: bool
+) -> BatchImported:
     genesis = parse_genesis(genesis_entry, root)
     if entry_id(genesis_entry)[:LOG_ID_BYTES] != name.log_id:
         raise BadParcel("the chunk's genesis belongs to another log")
     if (batch.first_seq, batch.last_seq, batch.tip_id[:TIP_BYTES]) != (name.first_seq, name.last_seq, name.tip):
         raise BadParcel("the chunk's entries do not match its name")
+    if tip_only:
+        verify_signature(genesis_entry, genesis.certificate.log_key)
+        return BatchImported(genesis, authenticate(batch, genesis.certificate.log_key))
     if first_bad_signature(batch, genesis.certificate.log_key) is not None:
         raise BadSignature(f"an entry of {genesis.certificate.name!r} in the chunk has a bad signature")
     return BatchImported(genesis, replace(batch, is_signed=True))

@@ -14,7 +14,7 @@ Only trusted entries are delivered. If one loses that status later, a :class:`Re
 from mesh.core.kinds import APPLICATION_KINDS
 from mesh.node.authority import Authority
 from mesh.node.cursor import Cursor
-from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
+from mesh.node.events import Entry, Event, ExchangeResult, Fork, Retraction, Revocation
 from mesh.node.maps import Map, MapValue
 from mesh.node.member import Node
 from mesh.node.opening import open_node
@@ -25,6 +25,7 @@ __all__ = [
     "Cursor",
     "Entry",
     "Event",
+    "ExchangeResult",
     "Fork",
     "Map",
     "MapValue",

@@ -12,7 +12,7 @@ from mesh.core.certificate import DeviceCertificate, SignedQuota
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import EnrolmentResponse
 from mesh.core.entry import Position, entry_id
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Role
 from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.errors import LocalError, TapmeshError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX, SIGNED_QUOTA_BYTES_MAX, SIGNED_QUOTA_BYTES_MIN, SIGNED_QUOTA_LOGS_MAX
@@ -21,7 +21,8 @@ from mesh.node.directories import mark_directory, require_directory
 from mesh.node.events import Entry
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
-from mesh.node.member import Node, host_of
+from mesh.node.key_sharing import hand_over, publish_keys
+from mesh.node.member import Node, host_of, run_and_merge
 from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
 from mesh.shell.identity.enrolment import install_certificate, make_device
 from mesh.shell.identity.restore_detection import record_location
@@ -116,6 +117,7 @@ class Authority:
             shutil.rmtree(path)
             raise
         install_certificate(path, EnrolmentResponse(registry.root, certificate, ()))
+        hand_over(registry, certificate, path)
         mark_directory(path, "member")
 
     async def revoke(self, name: str, node: Node, *, keep: Iterable[Entry] | None = None) -> None:
@@ -135,8 +137,7 @@ class Authority:
             LocalError: There is no such member, or `node` is revoked or belongs to that member or to another mesh.
                 Or more than 512 runs are kept, and they have hundreds of gaps or `node` lacks some.
         """
-        host = host_of(node)
-        await host.calls.run(self._revoke, name, node, None if keep is None else list(keep))
+        await run_and_merge(node, self._revoke, name, node, None if keep is None else list(keep))
 
     async def _revoke(self, name: str, node: Node, keep: Iterable[Entry] | None) -> None:
         registry, host = self._registry, host_of(node)
@@ -165,8 +166,26 @@ class Authority:
         body = sign_revocation(
             registry.key.sign, serial=member.serial, number=number, cut=cutoff, is_chained=is_chained
         )
-        registry.store_revocation(parse_revocation(body, registry.root))
-        await host.append(Lane.CONTROL, Kind.REVOCATION, body)
+        statement = parse_revocation(body, registry.root)
+        registry.store_revocation(statement)
+        await publish_keys(host, registry, statement)
+
+    async def share_keys(self, node: Node) -> None:
+        """Publish the keys for folders and phones to the members that lack them. They travel like any entry.
+
+        `enrol` and `revoke` do this themselves. Call it once if an earlier release enrolled or revoked members, or if a
+        restored authority did.
+
+        Args:
+            node: An up-to-date node. Its logs supply the members and revocations that the authority has forgotten.
+
+        Raises:
+            LocalError: `node` is revoked or belongs to another mesh.
+        """
+        host = host_of(node)
+        if host.root.der != self._registry.root.der or host.is_revoked:
+            raise LocalError(f"{node.name} is revoked or is a member of another mesh; use another member's node")
+        await host.calls.run(publish_keys, host, self._registry)
 
     def _find(self, name: str) -> DeviceCertificate | None:
         return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)

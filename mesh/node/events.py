@@ -79,4 +79,19 @@ class Revocation:
     author: str | None
 
 
+@dataclass(frozen=True, slots=True)
+class ExchangeResult:
+    """The outcome of `Node.exchange`. The counts leave out the library's own revocations, keys and fork proofs.
+
+    Attributes:
+        imported: The number of entries that were new to the node, whether or not they are trusted.
+        exported: The number of entries that were new to the folder.
+        problems: One message for each file that could not be imported, and one if this member is revoked.
+    """
+
+    imported: int
+    exported: int
+    problems: tuple[str, ...]
+
+
 Event: TypeAlias = Entry | Retraction | Fork | Revocation

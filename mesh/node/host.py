@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from mesh.core.chain import KnownHead
+from mesh.core.kinds import Kind, Lane
 from mesh.core.lineage import Lineage
 from mesh.core.tables import Tables
+from mesh.device.own_logs import EntryDraft
 from mesh.node.appender import Appender
 from mesh.node.calls import Calls, MakeCalls
 from mesh.node.index import LogIndex
@@ -20,8 +22,14 @@ from mesh.shell.devices.host import Host
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.storage.device_files import DeviceFiles
+from mesh.shell.storage.own_logs import AppendResult, LogWriter
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
+if TYPE_CHECKING:
+    from mesh.node.folder import Folders
+
+KEY_KINDS: Final = frozenset({Kind.GENESIS, Kind.REVOCATION, Kind.KEY_GRANT})
+"""The control entries that even a revoked member may read."""
 _ZONE: Final = "mesh"
 
 
@@ -47,6 +55,8 @@ class IndexHost(Host):
         self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
         self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
         self.errors = LastErrors()
+        self.folders: Folders | None = None
+        self._is_writing_proofs = False
         self.followers = trio.lowlevel.ParkingLot()
         self._synced_links: set[int] = set()
 
@@ -79,7 +89,22 @@ class IndexHost(Host):
         if log.genesis.certificate.serial == self.certificate.serial and (head := max(log.heads(), default=None)):
             self._lineage.record(log.genesis, KnownHead(log_id, head.seq, head.id))
 
+    async def append_control(self, drafts: Sequence[EntryDraft]) -> AppendResult:
+        """Append key entries or fork proofs. They never share a log, because a proof quotes confidential entries."""
+
+        def write(writer: LogWriter) -> AppendResult:
+            is_proof = drafts[0].kind not in KEY_KINDS
+            if is_proof != self._is_writing_proofs:
+                writer.finish(Lane.CONTROL)
+                self._is_writing_proofs = is_proof
+            return writer.append_all(drafts)[0]
+
+        return await self.with_pen(write)
+
     def _apply_effect(self, effect: events.Effect) -> None:
+        if isinstance(effect, events.AppendProof):
+            self._spawn(self.append_control, [EntryDraft(Lane.CONTROL, Kind.FORK_PROOF, effect.body)])
+            return
         super()._apply_effect(effect)
         if isinstance(effect, events.Relabel | events.Attached):  # Entries behind a gap have become readable.
             self.index.touch(effect.log_id)

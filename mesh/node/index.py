@@ -8,12 +8,12 @@ from itertools import takewhile
 from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import Lane
+from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.replication.trust import TrustView
 
-CHECKPOINT_FORMAT: Final = "mesh.node 1"
+CHECKPOINT_FORMAT: Final = "mesh.node 2"
 """Raise the number if the index gets tables of its own. `mesh.core.checkpoint_format` covers the shared ones."""
 APPLICATION_LANE: Final = Lane.MONEY
 """The lane of applications' entries. Revocations and fork proofs overtake it."""
@@ -22,11 +22,13 @@ APPLICATION_LANE: Final = Lane.MONEY
 class LogIndex:
     """An implementation of `mesh.ports.Application`. `version` counts its changes."""
 
-    replayed_kinds: frozenset[int] = frozenset()
+    replayed_kinds: frozenset[int] = frozenset({Kind.KEY_GRANT})
 
     def __init__(self, tables: Tables) -> None:
         self.tables, self.changing = tables, threading.Lock()
         self.trust = TrustView(tables)
+        self.grants: list[tuple[int, bytes]] = []
+        """The author's serial and the unverified body of each KEY_GRANT entry."""
         self.version = 0
         self.on_change: Callable[[], object] = lambda: None
         self._changed_at: dict[bytes, int] = {}
@@ -43,11 +45,14 @@ class LogIndex:
     def fold(self, batch: EntryBatch, genesis: Genesis, untrusted_from: int | None) -> None:
         self.open_log(batch.log_id, genesis)
         self.trust.fold(batch)
+        if genesis.lane is Lane.CONTROL:
+            self.fold_control(batch, genesis)
         if untrusted_from is not None:
             self.trust.contest(batch.log_id, untrusted_from)
 
     def fold_control(self, batch: EntryBatch, genesis: Genesis) -> None:
-        """Do nothing: the node itself replays fork proofs and revocations."""
+        """Collect the grants. The node itself replays fork proofs and revocations."""
+        self.grants += [(genesis.certificate.serial, body) for *_, kind, body in batch.fields if kind == Kind.KEY_GRANT]
 
     def contest(self, log_id: bytes, genesis: Genesis, from_seq: int) -> None:
         self.open_log(log_id, genesis)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from os import PathLike
+from pathlib import Path
 from typing import Final, TypeVar, TypeVarTuple
 
 import trio
@@ -11,7 +13,7 @@ from mesh.core.kinds import APPLICATION_KINDS
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.node.cursor import Cursor
-from mesh.node.events import Entry, Event, Retraction
+from mesh.node.events import Entry, Event, ExchangeResult, Retraction
 from mesh.node.forwarding import forward
 from mesh.node.host import IndexHost
 from mesh.node.map_merger import MapMerger
@@ -154,6 +156,23 @@ class Node:
             await forward(self._host, name, send, batch_size, follow=follow)
         finally:
             self._forwarding.remove(name)
+
+    async def exchange(self, folder: str | PathLike[str]) -> ExchangeResult:
+        """Sync through a USB stick or a shared folder: import the entries that are new, then export those it lacks.
+
+        The files are encrypted, and several nodes may use the folder at once. Damaged files are reported, and replaced
+        if this node has their entries. Other files are left alone. On return, both sides would survive a power cut.
+
+        Args:
+            folder: It is created if necessary, but its parent must exist.
+
+        Raises:
+            LocalError: The folder is missing, full or read-only, or this member lacks the key (see
+                `Authority.share_keys`). Whatever was imported or exported is kept, as it is after a cancellation.
+        """
+        from mesh.node.folder import exchange  # noqa: PLC0415
+
+        return await run_and_merge(self, exchange, self._host, Path.cwd() / folder)
 
     async def wait_replicated(self) -> None:
         """Wait until connected peers have confirmed that this member's entries so far are on their disks.

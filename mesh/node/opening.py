@@ -15,6 +15,7 @@ from mesh.node.calls import Calls, MakeCalls
 from mesh.node.directories import require_directory
 from mesh.node.host import IndexHost
 from mesh.node.index import CHECKPOINT_FORMAT
+from mesh.node.key_sharing import import_handed_over
 from mesh.node.last_errors import LOGGER
 from mesh.node.member import Node
 from mesh.shell.devices.host import open_host
@@ -100,6 +101,7 @@ async def _open_on_trio(path: Path, settings: NetworkSettings, make_calls: MakeC
         async with opened as running, trio.open_nursery() as nursery:
             running.tasks = nursery
             try:
+                await import_handed_over(running)
                 nursery.start_soon(running.appender.run)
                 network = Network(running, settings, partial(LOGGER.warning, "%s"), on_unreachable=_log_unreachable)
                 yield Node(running, await nursery.start(network.run))

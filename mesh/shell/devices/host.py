@@ -339,10 +339,10 @@ class Host:
         while self._comparisons:
             await next(iter(self._comparisons.values())).wait()
 
-    async def make_durable(self) -> None:
+    async def make_durable(self, *, hurry: bool = False) -> None:
         """Wait until every entry that was folded would survive a power cut."""
         await self._flush_fork_writes()
-        await self.replica.durable()
+        await self.replica.durable(hurry=hurry)
 
     async def _flush_fork_writes(self) -> None:
         """Store entries of this device's logs that were signed elsewhere, with a copy of its key."""

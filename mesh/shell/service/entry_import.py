@@ -51,5 +51,5 @@ async def import_entries(host: Host, request: bytes) -> int:
         host.post(BatchImported(parse_genesis(genesis, host.root), replace(batch, is_signed=is_signed)))
         await host.wait_for_comparisons()
         count += len(batch.entries)
-    await host.make_durable()
+    await host.make_durable(hurry=True)
     return count

@@ -57,7 +57,7 @@ class Replica:
         self._enqueued = 0
         self._committed = 0
         self._synced = 0
-        self._sync_wanted = 0
+        self._sync_wanted = self._sync_hurried = 0
         self._unsynced: Heights = {}
         self._synced_at = -math.inf
         self._changed = trio.Condition()
@@ -101,10 +101,13 @@ class Replica:
             while self._committed < target:
                 await self._changed.wait()
 
-    async def durable(self) -> None:
-        """Wait until all writes queued so far would survive a power cut."""
+    async def durable(self, *, hurry: bool = False) -> None:
+        """Wait until all writes queued so far would survive a power cut. `hurry` brings the next sync forward."""
         self.put(lambda store: None, 0)  # Wakes the writer, which then finds a sync due.
         target = self._sync_wanted = self._enqueued
+        if hurry:
+            self._sync_hurried = target
+            self._request_commit(hurry=True)
         async with self._changed:
             while self._synced < target:
                 await self._changed.wait()
@@ -157,6 +160,8 @@ class Replica:
         )
 
     def _sync_due(self) -> float:
+        if self._synced < self._sync_hurried <= self._committed:
+            return -math.inf
         is_needed = bool(self._unsynced) or self._synced < self._sync_wanted <= self._committed
         return self._synced_at + REPLICA_SYNC_S if is_needed else math.inf
 
