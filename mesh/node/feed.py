@@ -9,28 +9,41 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 import trio
 
-from mesh.core import entry as signed
-from mesh.core.entry import NO_PREV, Position, decode_entry, entry_id
+from mesh.core.chain import validate_batch
+from mesh.core.entry import NO_PREV, Position, entry_id
 from mesh.core.kinds import APPLICATION_KINDS
-from mesh.errors import LocalError
+from mesh.errors import LocalError, PeerError
 from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
 from mesh.node.host import IndexHost
 from mesh.node.order import UnreadLogs
 from mesh.replication.frontier import Segment
+from mesh.shell.storage.store import BatchStore
+from mesh.shell.storage.store_file import StoreDamaged
 
 _READ_ENTRIES: Final = 256
 _START: Final = Position(-1, NO_PREV)
+_Stored: TypeAlias = tuple[Entry, bytes]
+"""An entry of any kind, and the id of its predecessor."""
 
 
-def _public_entry(author: str, entry: signed.Entry) -> Entry:
-    return Entry(author, entry.log_id, entry.seq, entry.id, entry.time_ms, entry.kind, entry.body)
+def _read_segments(author: str, log_id: bytes, segments: Sequence[Segment], store: BatchStore) -> list[_Stored]:
+    """Decode whole segments, which is several times faster than decoding each entry."""
+    try:
+        batches = [validate_batch(log_id, store.read_entries(log_id, segment)) for segment in segments]
+    except PeerError as error:
+        raise StoreDamaged(f"{store.path} has a damaged entry in log {log_id.hex()} ({error})") from error
+    return [
+        (Entry(author, log_id, seq, identifier, time_ms, kind, body), prev)
+        for batch in batches
+        for identifier, (_, _, seq, prev, time_ms, kind, body) in zip(batch.ids, batch.fields, strict=True)
+    ]
 
 
 class Feed:
@@ -52,7 +65,7 @@ class Feed:
         """Each records a change in the cursor and returns its event, unless another iterator was first."""
         self._unread_logs = UnreadLogs(host, ordered=ordered)
         self._rewound_logs = deque[bytes]()
-        self._buffer: list[signed.Entry] = []
+        self._buffer: list[_Stored] = []
         """The next entries of one log, in reverse order."""
 
     async def prepare(self, *, with_entries: bool = True) -> bool:
@@ -74,7 +87,7 @@ class Feed:
             if event := self._trust_changes.popleft()():
                 return event
         while with_entries and self._trust_version == self._trust.version and (buffer := self._buffer):
-            if event := self._advance(buffer.pop()):
+            if event := self._advance(*buffer.pop()):
                 return event
         return None
 
@@ -84,21 +97,20 @@ class Feed:
             pass
         return event
 
-    def _advance(self, entry: signed.Entry) -> Entry | Retraction | None:
+    def _advance(self, entry: Entry, prev: bytes) -> Entry | Retraction | None:
         position = self._position(entry.log_id)
         if entry.seq != position.seq + 1:  # Another iterator has moved the cursor.
             self._buffer.clear()
             return None
-        if entry.prev != position.id:  # The cursor followed a branch that is unknown here.
+        if prev != position.id:  # The cursor followed a branch that is unknown here.
             self._buffer.clear()
             return self._rewind(entry.log_id, _START)
         author = self._logs[entry.log_id].genesis.certificate
         self._cursor.bookmarks[entry.log_id] = Bookmark(entry.seq, entry.id, author.serial, author.name)
-        return _public_entry(author.name, entry) if entry.kind in APPLICATION_KINDS else None
+        return entry if entry.kind in APPLICATION_KINDS else None
 
-    def _position(self, log_id: bytes) -> Position:
-        bookmark = self._cursor.bookmarks.get(log_id)
-        return _START if bookmark is None else Position(bookmark.seq, bookmark.id)
+    def _position(self, log_id: bytes) -> Bookmark | Position:
+        return self._cursor.bookmarks.get(log_id, _START)
 
     def _author(self, log_id: bytes) -> str:
         return self._logs[log_id].genesis.certificate.name
@@ -122,7 +134,7 @@ class Feed:
             self._unread_logs.discard(log_id)
         return True
 
-    async def _read_trusted(self, log_id: bytes, first_seq: int) -> list[signed.Entry]:
+    async def _read_trusted(self, log_id: bytes, first_seq: int) -> list[_Stored]:
         """Return a chain of trusted entries that starts at `first_seq`."""
         last_seq = first_seq + _READ_ENTRIES - 1
         segments = [
@@ -130,12 +142,15 @@ class Feed:
             for branch in self._logs[log_id].attached()
             if branch.from_seq <= last_seq and first_seq <= branch.head.seq
         ]
-        stored = map(decode_entry, await self._host.read_entries(log_id, segments) if segments else ())
-        chain: list[signed.Entry] = []
-        for entry in sorted(stored, key=lambda entry: entry.seq):
-            follows = entry.prev == chain[-1].id if chain else entry.seq == first_seq
+        read = partial(_read_segments, self._author(log_id), log_id, segments)
+        stored = await self._host.read_store(log_id, read) if segments else []
+        chain: list[_Stored] = []
+        last_id = None
+        for entry, prev in sorted(stored, key=lambda pair: pair[0].seq):
+            follows = prev == last_id if chain else entry.seq == first_seq
             if follows and self._is_trusted(log_id, entry.seq, entry.id):
-                chain.append(entry)
+                chain.append((entry, prev))
+                last_id = entry.id
         return chain
 
     # -- Trust -----------------------------------------------------------------------------------------------------
