@@ -17,7 +17,7 @@ import trio
 
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV, Position, entry_id
-from mesh.core.kinds import APPLICATION_KINDS
+from mesh.core.kinds import LIBRARY_KINDS
 from mesh.errors import LocalError, PeerError
 from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
@@ -107,7 +107,7 @@ class Feed:
             return self._rewind(entry.log_id, _START)
         author = self._logs[entry.log_id].genesis.certificate
         self._cursor.bookmarks[entry.log_id] = Bookmark(entry.seq, entry.id, author.serial, author.name)
-        return entry if entry.kind in APPLICATION_KINDS else None
+        return entry if entry.kind in LIBRARY_KINDS else None
 
     def _position(self, log_id: bytes) -> Bookmark | Position:
         return self._cursor.bookmarks.get(log_id, _START)
