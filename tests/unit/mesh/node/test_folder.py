@@ -70,6 +70,16 @@ async def test_first_trip_is_encrypted_and_relayed_and_an_unchanged_folder_is_no
         assert await a.exchange(stick) == await b.exchange(stick) == NOTHING
 
 
+async def test_imported_entries_are_synced_to_disk_on_return(start, stick):
+    async with start("alice") as a, start("bob") as b:
+        durable = {}
+        host_of(b).replica.on_durable = durable.update
+        for _ in range(2):
+            entry = await a.append(KIND, b"")
+            await carry(stick, a, b)
+            assert durable == {entry.log_id: entry.seq}
+
+
 async def test_concurrent_and_frequent_calls_leave_one_file_per_small_log(start, stick):
     async def work(node):
         for number in range(8):
