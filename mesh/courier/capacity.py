@@ -7,12 +7,14 @@ Amounts are ignored, because a stolen device can invent them. Dropping a chunk f
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Final
 
 from mesh.core.kinds import Lane
+from mesh.courier.chunk_index import Chunk
 from mesh.courier.parcels import ChunkName
-from mesh.courier.snapshot import Snapshot, is_key_range, is_settled
+from mesh.courier.snapshot import Snapshot, Tier, is_key_range, is_settled
 from mesh.limits import PARCELS_PER_PHONE_MAX
 
 URGENT_CHUNKS_PER_AUTHOR_MAX: Final = 512
@@ -24,6 +26,12 @@ class _Tier(IntEnum):
     ORDINARY = 1
     TELEMETRY = 2
     SUSPECT = 3
+
+
+def fill_in_order(carried: set[ChunkName], downloads: Sequence[tuple[Tier, Chunk]]) -> set[ChunkName]:
+    """Return `carried` and the first downloads that fit. Urgent ones always do, because they may unlock the others."""
+    room = PARCELS_PER_PHONE_MAX - len(carried)
+    return carried | {chunk.name for at, (tier, chunk) in enumerate(downloads) if at < room or tier is Tier.URGENT}
 
 
 def select_chunks(names: set[ChunkName], logs: Snapshot) -> set[ChunkName]:

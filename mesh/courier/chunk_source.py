@@ -44,9 +44,9 @@ class ChunkSource:
         await self._device.replica.flushed()
         return logs
 
-    async def summary(self) -> bytes:
+    async def summary(self, bytes_max: int) -> bytes:
         logs = await self.snapshot()
-        return await trio.to_thread.run_sync(lambda: Frontiers(logs).summary(), limiter=self._one_plan)
+        return await trio.to_thread.run_sync(lambda: Frontiers(logs).summary(bytes_max), limiter=self._one_plan)
 
     async def plan(self, state: DeviceState, phone: Inventory) -> VisitPlan:
         return await self._in_background(lambda stores: plan_visit(state, phone, self.index, stores))

@@ -61,6 +61,9 @@ _NO_CONTENT: Final = Response(HTTPStatus.NO_CONTENT, _PARCEL_CONTENT_TYPE, b"", 
 class Endpoints(ABC):
     """The courier endpoints of one running device. An application adds the fields that its status script shows."""
 
+    summary_bytes_max = REQUEST_BYTES_MAX
+    """The limit for a summary, and so for any request."""
+
     def __init__(
         self, device: Host, policy: Policy, files: Mapping[str, Response], catalogue: Mapping[str, str]
     ) -> None:
@@ -68,12 +71,14 @@ class Endpoints(ABC):
         self.chunks = ChunkSource(device, policy)
         self._catalogues = PageCatalogues(files.values(), catalogue)
         self._limit = ConnectionLimit(PHONES_CONNECTIONS_MAX)
-        self._summaries = SummaryCache()
+        self._summaries = SummaryCache(self.summary_bytes_max)
         self._partial_plans = 0
         """Part of the reported state, so that a page which does not know `more` requests the next round too."""
 
     async def handle_connection(self, stream: trio.SocketStream) -> None:
-        await serve_client(stream, self._respond, error_response, body_bytes_max=REQUEST_BYTES_MAX, limit=self._limit)
+        await serve_client(
+            stream, self._respond, error_response, body_bytes_max=self.summary_bytes_max, limit=self._limit
+        )
 
     async def _respond(self, request: Request) -> Response:
         """Name this device in each response: access points share one address, and a phone may move in mid-round."""
@@ -82,7 +87,7 @@ class Endpoints(ABC):
 
     async def _route(self, request: Request) -> Response:
         host = request.headers.get("host", "")
-        if not _is_allowed_host(host):
+        if not is_allowed_host(host):
             return error_response(421, "open this page by its address, for example http://192.168.84.1")
         if request.method == "POST" and request.headers.get("origin", f"http://{host}") != f"http://{host}":
             return error_response(HTTPStatus.FORBIDDEN, "cross-origin requests are not allowed")
@@ -102,7 +107,8 @@ class Endpoints(ABC):
         if path == "/here":
             return _json_response(self._describe_device())
         if path == "/summary":
-            return Response(HTTPStatus.OK, "text/plain", await self.chunks.summary(), headers=PAGE_HEADERS)
+            summary = await self.chunks.summary(self.summary_bytes_max)
+            return Response(HTTPStatus.OK, "text/plain", summary, headers=PAGE_HEADERS)
         if path.startswith(_PARCEL_PATH):
             return await self._send_parcel(parse_chunk_name(path.removeprefix(_PARCEL_PATH)))
         return self._files.get(path) or error_response(HTTPStatus.NOT_FOUND, "page not found")
@@ -172,7 +178,7 @@ def load_page(package: str) -> dict[str, Response]:
     return load_files(__package__, FILES) | load_files("mesh.web", SHARED_FILES) | load_files(package, _STATUS_SCRIPT)
 
 
-def _is_allowed_host(host: str) -> bool:
+def is_allowed_host(host: str) -> bool:
     """Accept only IP addresses and known names in the Host header, to prevent DNS rebinding."""
     name = host.rsplit(":", 1)[0] if not host.endswith("]") else host
     try:

@@ -9,7 +9,7 @@ from typing import Final
 
 from mesh.core.entry import verify_signature
 from mesh.core.kinds import Lane
-from mesh.courier.capacity import select_chunks
+from mesh.courier.capacity import fill_in_order, select_chunks
 from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
 from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
@@ -42,6 +42,8 @@ class DeviceState:
     zone: str
     can_encrypt: bool
     has_rotated: bool
+    keeps_order: bool = False
+    """If True, a full phone takes fewer chunks instead of dropping any that it has yet to deliver."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +90,10 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     is_informed = all(summary.text is not None for summary in phone.summaries)
     downloads = [(tier, chunk) for tier, chunk in load.downloads if is_informed or tier <= Tier.UNSETTLED]
     unneeded = stored - load.selected.keys() if is_informed and device.can_encrypt else set()
-    kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
+    if device.keeps_order:
+        kept = fill_in_order(carried - unneeded, downloads)
+    else:
+        kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
     downloads = [(tier, chunk) for tier, chunk in downloads if chunk.name in kept]
     take = _offer_first_round(logs, downloads, load.replaces, index, stores)
     money = [name for name in carried if name.log_id in logs and logs[name.log_id].state.genesis.lane is Lane.MONEY]

@@ -82,15 +82,14 @@ async function visitDevice() {
 
 async function sendInventory() {
   const names = [...carried.keys()].slice(0, here.summaries ? NAMES_MAX : OLDER_NAMES_MAX);
-  const listed = summariesExcept(here.place).map(({ id, zone, place }) => ({ id, zone, place }));
+  const listed = summariesExcept(here.place).filter((one) => !here.revoked?.includes(one.zone)).map(({ id, zone, place }) => ({ id, zone, place }));
   const inventory = { phone, names, summaries: listed, unix_ms: Date.now() };
   return json(await send("POST", "/carry", JSON.stringify(inventory), PROCESSING_TIMEOUT_MS));
 }
 
 // Returns true if anything was transferred.
 async function executePlan(plan) {
-  await markSettled(plan);
-  await dropChunks(plan.drop);
+  await onPlan(plan);
   const hadSummary = Boolean(visit.summary);
   if (plan.errands && await adoptErrands(plan.errands, here.place, visit.summary)) {
     Object.assign(visit, { isSynced: false, changedAt: performance.now() });
@@ -101,7 +100,7 @@ async function executePlan(plan) {
   const uploads = plan.want.map((name) => carried.get(name)).filter(Boolean).sort(byUrgency);
   // Download again the chunks that another device could not decrypt: this one encrypts them under its current key.
   const locked = [...carried.values()].filter((chunk) => chunk.locked && !wanted.has(chunk.name));
-  const downloads = [...here.summaries ? plan.take : selectOlderOffers(plan.take), ...locked].map(withSettledPart);
+  const downloads = [...here.summaries ? plan.take : selectOlderOffers(plan.take), ...locked].map(annotateOffer);
   transfers = [...uploads.map(asTransfer("upload")), ...downloads.map(asTransfer("download"))];
 
   const uploaded = await runTransfers("upload", upload);
@@ -114,17 +113,12 @@ async function executePlan(plan) {
   return mustCheckErrands || uploaded + downloaded + requested.filter(({ id }) => isFirstSend(id)).length > 0;
 }
 
-// The phone may know more than the device: that the chunks which an offer replaces are settled.
-function withSettledPart(offer) {
-  const replaced = (offer.replaces ?? []).map((name) => carried.get(name)).filter(Boolean);
-  const known = withoutContained(replaced).reduce((sum, chunk) => sum + chunk.minor - unsettledMinor(chunk), 0);
-  return { ...offer, safeMinor: Math.max(offer.safe_minor ?? offer.safeMinor ?? 0, known) };
-}
-
 // A device asks again for what it has no room for yet. Sending that again is not progress.
 const isFirstSend = (key) => !visit.sent.has(key) && Boolean(visit.sent.add(key));
 
-const byUrgency = (a, b) => Boolean(b.urgent) - Boolean(a.urgent) || Boolean(b.open) - Boolean(a.open);
+const byUrgency = (a, b) => Boolean(b.urgent) - Boolean(a.urgent) || (a.order && b.order ? byOrder(a, b) : Boolean(b.open) - Boolean(a.open));
+// The receiver cannot sort logs that it has never seen.
+const byOrder = (a, b) => a.order[0] - b.order[0] || a.order[1] - b.order[1] || byRange(parseName(a.name), parseName(b.name));
 
 // Runs the queued transfers in one direction, and returns the number that succeeded.
 async function runTransfers(direction, transfer) {
@@ -144,11 +138,6 @@ async function runTransfers(direction, transfer) {
   return count;
 }
 
-function dropChunks(names) {
-  for (const chunk of names.map((name) => carried.get(name))) if (chunk?.safe && isCargo(chunk)) delivered.set(chunk.name, chunk);
-  return deleteChunks(names);
-}
-
 async function upload(chunk) {
   const parcel = await getParcel(chunk.name);
   if (!parcel) return deleteChunks([chunk.name]).then(() => false);
@@ -158,11 +147,11 @@ async function upload(chunk) {
   return isFirstSend(chunk.name);
 }
 
-async function download({ name, bytes, bar, minor, safeMinor, since, open, urgent, replaces = [] }) {
+async function download({ name, bytes, bar, minor, safeMinor, since, open, urgent, order, replaces = [] }) {
   const parcel = await send("GET", `/parcel/${name}`);
   const replacesCargo = [name, ...replaces].some((other) => carried.has(other) && isCargo(carried.get(other)));
   const spare = (!open || here.forwards) && !replacesCargo;
-  if (!await storeChunk({ venue, name, bytes, bar, minor, safeMinor, since, open, urgent, spare, gate: here.forwards, taken: Date.now() }, parcel)) {
+  if (!await storeChunk({ venue, name, bytes, bar, minor, safeMinor, since, open, urgent, order, spare, gate: here.forwards, taken: Date.now() }, parcel)) {
     visit.leftBehind ||= transfers.some((chunk) => chunk.open);
     transfers = [];
     return false;

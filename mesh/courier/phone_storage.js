@@ -141,13 +141,14 @@ async function markAll(chunks, changesOf) {
 }
 const mark = (name, changes) => markAll(carried.has(name) ? [carried.get(name)] : [], () => changes);
 
-async function storeSummary({ place, zone, sells }, text) {
+async function storeSummary({ place, zone, sells, revoked = [] }, text) {
   const summary = { id: randomHex(16), place, zone, sells, text, taken: Date.now() };
   summaries = [summary, ...summaries.filter((other) => other.place !== place)];
-  const surplus = summaries.splice(SUMMARIES_MAX + 1);
+  const surplus = summaries.filter((one, at) => at > SUMMARIES_MAX || revoked.includes(one.zone));
+  summaries = summaries.filter((one) => !surplus.includes(one));
   await tryWrite((table) => {
-    surplus.forEach((old) => table("about").delete(["summary", venue, old.place]));
     table("about").put(summary, ["summary", venue, place]);
+    surplus.forEach((old) => table("about").delete(["summary", venue, old.place]));
   });
 }
 

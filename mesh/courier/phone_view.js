@@ -15,18 +15,9 @@ const widthInEm = (text) => canvas.measureText(text).width / 100;
 const sentences = (...parts) => parts.filter(Boolean).join(" ");
 const megabytes = (chunks) => (chunks.reduce((sum, chunk) => sum + (chunk.bytes ?? 0), 0) / 1e6).toFixed(1);
 
-// Omits the chunks that lie within another one, so that no amount is summed twice.
-function withoutContained(chunks) {
-  const kept = [];
-  for (const range of chunks.map((chunk) => ({ ...parseName(chunk.name), chunk })).sort(byRange)) {
-    const previous = kept[kept.length - 1];
-    if (previous?.log !== range.log || previous.last < range.last) kept.push(range);
-  }
-  return kept.map((range) => range.chunk);
-}
-
 // A device's errors are in English.
 const details = (reason) => _("Details: {reason}", { reason });
+const failureStatus = () => ({ word: _("Sync failed"), say: sentences(_("Stay here. This page keeps trying."), details(failure)) });
 
 function syncStatus() {
   // A round lists all uploads, but only the next downloads.
@@ -58,7 +49,7 @@ function renderLabels() {
 }
 
 function render() {
-  const { light = "plain", word, sum, part, say } = currentStatus(), faces = element(".faces");
+  const { light = "plain", word, sum = "", part, say } = currentStatus(), faces = element(".faces");
   faces.dataset.light = light;
   faces.classList.toggle("verdict", light !== "plain");
   faces.style.setProperty("--word", widthInEm(word));

@@ -21,7 +21,6 @@ from mesh.replication.frontier import Branch, Segment
 SUMMARY_BYTES_MAX: Final = 1024 * 1024
 """Room for about 17,000 ranges. Logs that do not fit appear to be missing."""
 SUMMARIES_PER_PHONE_MAX: Final = 32
-_CACHE_BYTES_MAX: Final = SUMMARIES_PER_PHONE_MAX * SUMMARY_BYTES_MAX
 _CACHE_ITEMS_MAX: Final = 1024
 
 
@@ -54,10 +53,10 @@ class Frontiers:
             for branch in log.state.branches.values()
         }
 
-    def summary(self) -> bytes:
+    def summary(self, bytes_max: int = SUMMARY_BYTES_MAX) -> bytes:
         """Return this device's summary."""
         text = b"".join(line + b"\n" for line in self._own)
-        return text[: text.rfind(b"\n", 0, SUMMARY_BYTES_MAX) + 1]
+        return text[: text.rfind(b"\n", 0, bytes_max) + 1]
 
     def compare(self, text: bytes, index: ChunkIndex, stores: Stores) -> Destination:
         """Return what the device with this summary lacks. Malformed lines are ignored."""
@@ -79,7 +78,8 @@ class Frontiers:
 class SummaryCache:
     """The summaries that phones have uploaded, by the random ids that they chose. The least recently used go first."""
 
-    def __init__(self) -> None:
+    def __init__(self, summary_bytes_max: int) -> None:
+        self._bytes_max = SUMMARIES_PER_PHONE_MAX * summary_bytes_max
         self._texts: dict[str, bytes] = {}
         self._size_bytes = 0
 
@@ -91,7 +91,7 @@ class SummaryCache:
     def put(self, summary_id: str, text: bytes) -> None:
         self._size_bytes += len(text) - len(self._texts.pop(summary_id, b""))
         self._texts[summary_id] = text
-        while self._size_bytes > _CACHE_BYTES_MAX or len(self._texts) > _CACHE_ITEMS_MAX:
+        while self._size_bytes > self._bytes_max or len(self._texts) > _CACHE_ITEMS_MAX:
             self._size_bytes -= len(self._texts.pop(next(iter(self._texts))))
 
 

@@ -174,6 +174,26 @@ class Node:
 
         return await run_and_merge(self, exchange, self._host, Path.cwd() / folder)
 
+    async def serve_couriers(self, *, host: str, port: int) -> str:
+        """Serve the page with which phones carry encrypted entries between members, until the node closes.
+
+        A browser keeps its data per origin, so phones must reach every member at the same address and port.
+
+        Args:
+            host: The IP address to listen on. Whoever reaches it sees members' names and the sizes of their logs.
+            port: The TCP port to listen on, or 0 for any free one.
+
+        Returns:
+            The page's URL.
+
+        Raises:
+            ValueError: The address is malformed.
+            LocalError: The address cannot be listened on.
+        """
+        from mesh.node.couriers import serve_couriers  # noqa: PLC0415
+
+        return await self._host.calls.run(serve_couriers, self._host, host, port)
+
     async def wait_replicated(self) -> None:
         """Wait until connected peers have confirmed that this member's entries so far are on their disks.
 

@@ -13,12 +13,28 @@ const list = (names) => names.length < 3 ? names.join(` ${AND} `) : _("{count} b
 
 // --- Money -----------------------------------------------------------------------------------------------------------
 
+// Omits the chunks that lie within another one, so that no amount is summed twice.
+function withoutContained(chunks) {
+  const kept = [];
+  for (const range of chunks.map((chunk) => ({ ...parseName(chunk.name), chunk })).sort(byRange)) {
+    const previous = kept[kept.length - 1];
+    if (previous?.log !== range.log || previous.last < range.last) kept.push(range);
+  }
+  return kept.map((range) => range.chunk);
+}
 const hasMoney = (chunk) => Boolean(chunk.minor || chunk.since); // A drawer count has a time, but no amount.
 const isCargo = (chunk) => hasMoney(chunk) && (!chunk.spare || (chunk.open && !chunk.gate));
 const moneyChunks = () => withoutContained([...carried.values(), ...delivered.values()].filter(isCargo));
 const unsettledMinor = (chunk) => chunk.open ? chunk.minor - (chunk.safeMinor ?? 0) : 0;
 const total = (chunks) => chunks.reduce((sum, chunk) => sum + unsettledMinor(chunk), 0);
 const barsOf = (chunks) => list([...new Set(chunks.map((chunk) => chunk.bar))]);
+
+// The phone may know more than the device: that the chunks which an offer replaces are settled.
+function annotateOffer(offer) {
+  const replaced = (offer.replaces ?? []).map((name) => carried.get(name)).filter(Boolean);
+  const known = withoutContained(replaced).reduce((sum, chunk) => sum + chunk.minor - unsettledMinor(chunk), 0);
+  return { ...offer, safeMinor: Math.max(offer.safe_minor ?? offer.safeMinor ?? 0, known) };
+}
 
 // A ledger restore withdraws acknowledgements, so settled money can become open again. A bar can only tell once it has
 // everything on this phone: until then it may just lack the acknowledgement.
@@ -32,6 +48,13 @@ function markSettled(plan) {
     return chunk.open && isCorrection ? { safeMinor } : null;
   });
 }
+
+function dropChunks(names) {
+  for (const chunk of names.map((name) => carried.get(name))) if (chunk?.safe && isCargo(chunk)) delivered.set(chunk.name, chunk);
+  return deleteChunks(names);
+}
+
+const onPlan = (plan) => markSettled(plan).then(() => dropChunks(plan.drop));
 
 // --- Messages --------------------------------------------------------------------------------------------------------
 
@@ -75,7 +98,7 @@ function errandStatus(open, sum) {
 function currentStatus() {
   const withMoney = moneyChunks(), open = withMoney.filter((chunk) => chunk.open);
   const sum = total(open) ? amount(total(open)) : "";
-  if (here && failure) return { word: _("Sync failed"), sum, say: sentences(_("Stay here. This page keeps trying."), details(failure)) };
+  if (here && failure) return { ...failureStatus(), sum };
   if (here && !visit.isSynced) return transferStatus(open);
   if (here && isAwaitingConfirmations()) {
     const say = _("Waiting for the bars in zone {zone} to confirm an urgent update.", { zone: here.zone });

@@ -1,0 +1,78 @@
+"""The courier page of a member. No ledger acknowledges entries, so each member's summary shows what has arrived."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+import trio
+
+from mesh.core.entry import decode_entry
+from mesh.core.lineage import log_order
+from mesh.courier.endpoints import Endpoints, is_allowed_host, load_page
+from mesh.courier.exchange import DeviceState
+from mesh.courier.messages import InventoryRequest
+from mesh.courier.policy import Amount
+from mesh.courier.snapshot import LogSnapshot, Tier
+from mesh.errors import LocalError
+from mesh.limits import ZONE_CHARS_MAX
+from mesh.node.host import IndexHost
+from mesh.node.index import APPLICATION_LANE
+from mesh.node.keyring import MemberKeyring
+from mesh.replication.frontier import LogState
+from mesh.shell.net.network import Endpoint
+from mesh.shell.system.output import Json
+
+_PORTS: Final = range(65_536)
+
+
+class MemberPolicy:
+    """A `mesh.courier.policy.Policy` that sends control logs first, and each author's logs oldest first."""
+
+    def __init__(self, host: IndexHost) -> None:
+        self.keys = MemberKeyring(host)
+
+    def classify(self, log: LogState, *, is_suspect: bool) -> LogSnapshot:
+        tier = Tier.BACKLOG if log.genesis.lane is APPLICATION_LANE else Tier.URGENT
+        return LogSnapshot(log, tier, is_suspect=is_suspect, order=log_order(log.genesis)[:2])
+
+    def amount_at_risk(self, entries: Sequence[bytes]) -> Amount:
+        return Amount(sum(decode_entry(entry).seq > 0 for entry in entries))
+
+
+class _MemberEndpoints(Endpoints):
+    """Each member is a zone of its own, named by its serial, because it may have no link to any other."""
+
+    summary_bytes_max = 4 * 1024 * 1024  # Each run adds a log. This is room for 70,000.
+
+    def __init__(self, host: IndexHost) -> None:
+        super().__init__(host, MemberPolicy(host), load_page(__package__), {})
+        self._zone = _zone_of(host.certificate.serial)
+
+    def _describe_device(self) -> dict[str, Json]:
+        revoked = [_zone_of(serial) for serial in self._device.node.revocations.serials()]
+        return super()._describe_device() | {"zone": self._zone, "revoked": revoked, "can_seal": self._keys.can_encrypt}
+
+    async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
+        logs = await self.chunks.snapshot()
+        state = DeviceState(logs, self._zone, self._keys.can_encrypt, has_rotated=False, keeps_order=True)
+        _, transfers = await self._plan_transfers(state, request)
+        return transfers
+
+
+def _zone_of(serial: int) -> str:
+    return f"{serial:x}"[-ZONE_CHARS_MAX:]
+
+
+async def serve_couriers(host: IndexHost, address: str, port: int) -> str:
+    """Serve the page until the node closes, and return its URL."""
+    if not isinstance(address, str) or port not in _PORTS or not is_allowed_host(str(Endpoint(address, port))):
+        raise ValueError(f"{(address, port)!r} is not an IP address with a port from 0 to {_PORTS[-1]}")
+    endpoints = _MemberEndpoints(host)
+    try:
+        listeners = await trio.open_tcp_listeners(port, host=address)
+    except OSError as error:
+        raise LocalError(f"cannot serve couriers at {Endpoint(address, port)}: {error.strerror or error}") from error
+    host.tasks.start_soon(partial(trio.serve_listeners, endpoints.handle_connection, listeners))
+    return f"http://{Endpoint(address, listeners[0].socket.getsockname()[1])}/"
