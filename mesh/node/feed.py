@@ -72,7 +72,7 @@ class Feed:
         """Read ahead for :meth:`take`. Return False if the cursor has caught up."""
         async with self._preparing:
             while not self._trust_changes:
-                if self._trust_version != self._trust.version:
+                if self._trust_version != self._trust.distrust_version:
                     self._buffer = []
                     await self._find_trust_changes()
                 elif self._buffer or not with_entries:
@@ -86,7 +86,7 @@ class Feed:
         while self._trust_changes:
             if event := self._trust_changes.popleft()():
                 return event
-        while with_entries and self._trust_version == self._trust.version and (buffer := self._buffer):
+        while with_entries and self._trust_version == self._trust.distrust_version and (buffer := self._buffer):
             if event := self._advance(*buffer.pop()):
                 return event
         return None
@@ -157,7 +157,7 @@ class Feed:
 
     async def _find_trust_changes(self) -> None:
         """Prepare the news of revocations and forks or, once the cursor has those, the retractions."""
-        version = self._trust.version
+        version = self._trust.distrust_version
         if changes := list(self._find_news()) or await self._find_retractions():
             self._trust_changes += changes
         else:

@@ -64,6 +64,8 @@ class TrustView:
         self._pages = open_pages(tables or Tables())
         self.revocations = Revocations()
         self.version = 0
+        self.distrust_version = 0
+        """Increases only with forks and revocations. Arriving entries can add trust, but never take it away."""
         self._logs: dict[bytes, _Log] = {}
 
     # -- Folding ---------------------------------------------------------------------------------------------------
@@ -102,6 +104,7 @@ class TrustView:
         if log.contested_from is None or from_seq < log.contested_from:
             log.contested_from = from_seq
             self.version += 1
+            self.distrust_version += 1
 
     def revoke(self, statement: RevocationStatement) -> None:
         """Add a verified revocation statement."""
@@ -125,6 +128,7 @@ class TrustView:
 
     def _on_cutoffs_changed(self) -> None:
         self.version += 1
+        self.distrust_version += 1
         for log in self._logs.values():
             log.chains = None
 
