@@ -289,7 +289,8 @@ class Overlay:
 
     def _due_candidates(self, now: float) -> Iterator[DialCandidate]:
         """Yield the static peers to dial now, and one candidate for each zone with too few links."""
-        for candidate in self._idle(self._addresses):
+        # There may be more static peers than links or dials, so the one that has waited longest goes first.
+        for candidate in sorted(self._idle(self._addresses), key=lambda candidate: candidate.dialled_at):
             if candidate.ready_at(RETRY_LACKING_S_MAX) <= now and self._may_dial():
                 yield candidate
         for zone in self._zones_lacking():
