@@ -190,13 +190,13 @@ def parse_venue_root(der: bytes) -> VenueRoot:
         extensions = certificate.extensions
         is_authority = extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound as error:
-        raise NotRoot("the venue's root certificate lacks basic constraints") from error
+        raise NotRoot("the root certificate lacks basic constraints") from error
     except _LIBRARY_ERRORS as error:
         raise NotRoot(f"invalid root certificate: {error}") from error
     if not isinstance(key, Ed25519PublicKey):
-        raise NotEd25519("the venue's root key must be an Ed25519 key")
+        raise NotEd25519("the root key must be an Ed25519 key")
     if not self_issued or not is_authority:
-        raise NotRoot("expected the venue's root certificate, got a device's certificate")
+        raise NotRoot("expected a root certificate, got a device's certificate")
     public_key = key.public_bytes_raw()
     _require_signed_by(certificate, public_key)
     is_test = any(extension.oid == TEST_EVENT_OID for extension in extensions)
@@ -217,9 +217,9 @@ def parse_device_certificate(der: bytes, root: VenueRoot) -> DeviceCertificate:
         version, serial = certificate.version, certificate.serial_number
         key, subject, extensions = certificate.public_key(), certificate.subject, certificate.extensions
     except _LIBRARY_ERRORS as error:
-        raise BadCertificate(f"the venue's authority signed a certificate that cannot be read: {error}") from error
+        raise BadCertificate(f"the authority signed a certificate that cannot be read: {error}") from error
     if not issued_here:
-        raise ForeignVenue("the certificate names another issuer than this venue's root")
+        raise ForeignVenue("the certificate names another issuer than the trusted root")
     if version is not x509.Version.v3:
         raise BadCertificate("a device certificate is X.509 version 3")
     if serial <= 0 or serial.bit_length() > SERIAL_BITS_MAX:
@@ -282,7 +282,7 @@ def _require_signed_by(certificate: x509.Certificate, public_key: bytes) -> None
         algorithm = certificate.signature_algorithm_oid
         Ed25519PublicKey.from_public_bytes(public_key).verify(certificate.signature, certificate.tbs_certificate_bytes)
     except InvalidSignature as error:
-        raise ForeignVenue("the certificate was not signed by this venue's authority") from error
+        raise ForeignVenue("the certificate was not signed by the trusted authority") from error
     except _LIBRARY_ERRORS as error:
         raise BadCertificate(f"the certificate's signature cannot be read: {error}") from error
     if algorithm != SignatureAlgorithmOID.ED25519:

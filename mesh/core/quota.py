@@ -98,22 +98,6 @@ class Usage:
             f"{self.size_bytes // MIB:,} of {self.quota.size_bytes // MIB:,} MiB"
         )
 
-    def problem(self) -> str:
-        """Describe a limited lane for the operator."""
-        if self.is_exceeded:
-            effect = "Its further sales are refused" if self.lane is Lane.MONEY else "Further entries there are refused"
-            return f"{self.device.name} is over its quota ({self.figures()}). {effect}; other devices keep their quotas"
-        return (
-            f"{self.device.name} is over its quota of {self.quota.logs:,} {self.lane.name.lower()} logs, counting "
-            f"empty ones. Further empty logs are refused; logs with entries are still accepted"
-        )
-
-    def advice(self) -> str:
-        """Tell the operator what to do about a limited lane."""
-        if self.is_exceeded:
-            return "Stop that device and keep its directory, then run 'tapmesh venue revoke' and enrol a replacement"
-        return "Find out why that device keeps restarting, and upgrade it. If it is missing, run 'tapmesh venue revoke'"
-
 
 class Quotas:
     """The usage of every device at one replica. Keeps a live reference to `revocations`."""

@@ -23,7 +23,7 @@ from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
 from mesh.node.key_sharing import hand_over, publish_keys
 from mesh.node.member import Node, host_of, run_and_merge
-from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
+from mesh.shell.identity.authority import ROOT_KEY_FILE, NameTaken, create_authority, open_authority
 from mesh.shell.identity.enrolment import install_certificate, make_device
 from mesh.shell.identity.restore_detection import record_location
 
@@ -113,8 +113,10 @@ class Authority:
         request = make_device(path, name)
         try:
             certificate = registry.sign_request(request, frozenset({Role.READER}), quota)
-        except TapmeshError:
+        except TapmeshError as error:
             shutil.rmtree(path)
+            if isinstance(error, NameTaken):  # By another process, just now.
+                raise LocalError(f"{name!r} is already enrolled; choose another name") from None
             raise
         install_certificate(path, EnrolmentResponse(registry.root, certificate, ()))
         hand_over(registry, certificate, path)

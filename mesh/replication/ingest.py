@@ -130,7 +130,7 @@ class Ingester:
         if batch.log_id not in self.frontier.logs:
             self.open_log(batch.log_id, genesis)
             if len(self.frontier.logs) == LOGS_MAX + 1 and not self._root.is_chained:
-                effects.append(Note(f"this venue has more than {LOGS_MAX} logs: upgrade devices that refuse new ones"))
+                effects.append(Note(f"this mesh has more than {LOGS_MAX} logs: upgrade devices that refuse new ones"))
             if batch.first_seq:
                 self._ingest(validate_batch(batch.log_id, [genesis.entry]), effects)
         self._ingest(batch, effects)

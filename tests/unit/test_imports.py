@@ -21,7 +21,7 @@ from tests.support.library import PAYMENT_MODULES
 TREE: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
 
-FOUNDATION: Final = ("mesh.errors", "mesh.limits", "mesh.messages", "mesh.redaction", "mesh.remedies")
+FOUNDATION: Final = ("mesh.advice", "mesh.errors", "mesh.limits", "mesh.messages", "mesh.redaction", "mesh.remedies")
 CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 PURE: Final = tuple(

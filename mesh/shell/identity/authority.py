@@ -33,6 +33,7 @@ from typing import Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, SignedQuota, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.device_name import plain_name, same_device_name
 from mesh.core.enrolment import EnrolmentRequest
@@ -183,9 +184,7 @@ class Authority:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
         except BlockingIOError as error:
-            raise AuthorityBusy(
-                "another command is using this event directory: try again when it has finished"
-            ) from error
+            raise AuthorityBusy(f"another program is using {self.directory}: try again when it has finished") from error
         finally:
             os.close(descriptor)
 
@@ -247,13 +246,9 @@ def create_authority(
 def open_authority(directory: Path) -> Authority:
     """Open `DIR/authority`, or raise :class:`NoAuthority`, `CannotRead`, `KeyFileExposed`, or a `PeerError`."""
     if not (directory / ROOT_KEY_FILE).exists():
-        raise NoAuthority(
-            f"no event found: {directory} has no root key. Set --venue to the directory created by 'tapmesh venue init'"
-        )
-    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
+        raise NoAuthority(f"{directory} has no root key. {Advice.NO_AUTHORITY.text()}")
+    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
     key = load_private_key(directory / ROOT_KEY_FILE)
     if key.public_key().public_bytes_raw() != root.public_key:
-        raise CannotRead(
-            f"the key and the root certificate in {directory} belong to different events; restore them from a backup"
-        )
+        raise CannotRead(f"the key and the root certificate in {directory} do not match; restore them from a backup")
     return Authority(directory, root, key)
