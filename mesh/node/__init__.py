@@ -18,6 +18,7 @@ from mesh.node.events import Entry, Event, ExchangeResult, Fork, Retraction, Rev
 from mesh.node.maps import Map, MapValue
 from mesh.node.member import Node
 from mesh.node.opening import open_node
+from mesh.node.status import PeerStatus, Status
 
 __all__ = [
     "APPLICATION_KINDS",
@@ -30,7 +31,9 @@ __all__ = [
     "Map",
     "MapValue",
     "Node",
+    "PeerStatus",
     "Retraction",
     "Revocation",
+    "Status",
     "open_node",
 ]

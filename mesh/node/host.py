@@ -14,6 +14,7 @@ from mesh.core.tables import Tables
 from mesh.device.own_logs import EntryDraft
 from mesh.node.appender import Appender
 from mesh.node.calls import Calls, MakeCalls
+from mesh.node.confirmations import Confirmations
 from mesh.node.index import LogIndex
 from mesh.node.last_errors import LOGGER, LastErrors
 from mesh.replication import events
@@ -51,10 +52,10 @@ class IndexHost(Host):
             zone=_ZONE,
             runtime=SYSTEM_RUNTIME,
         )
-        self.on_notice = _log_notice
+        self.on_notice = self._on_notice
         self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
         self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
-        self.errors = LastErrors()
+        self.errors, self.confirmations = LastErrors(), Confirmations(self)
         self.folders: Folders | None = None
         self._is_writing_proofs = False
         self.followers = trio.lowlevel.ParkingLot()
@@ -111,14 +112,14 @@ class IndexHost(Host):
         elif isinstance(effect, events.InSync):
             self._synced_links.add(effect.link)
 
-
-def _log_notice(notice: host_notices.HostNotice) -> None:
-    match notice:
-        case host_notices.PeerConnected(peer):
-            LOGGER.info("connected to %s", peer.name)
-        case host_notices.PeerDisconnected(peer, reason):
-            LOGGER.info("disconnected from %s: %s", peer.name, describe_close_reason(reason))
-        case host_notices.OperatorNote(text):
-            LOGGER.warning("%s", text)
-        case _:
-            pass
+    def _on_notice(self, notice: host_notices.HostNotice) -> None:
+        match notice:
+            case host_notices.PeerConnected(peer):
+                self.confirmations.reconnected.add(peer.serial)
+                LOGGER.info("connected to %s", peer.name)
+            case host_notices.PeerDisconnected(peer, reason):
+                LOGGER.info("disconnected from %s: %s", peer.name, describe_close_reason(reason))
+            case host_notices.OperatorNote(text):
+                self.errors.report("replication", text, expires=True)
+            case _:
+                pass

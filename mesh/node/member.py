@@ -20,6 +20,7 @@ from mesh.node.map_merger import MapMerger
 from mesh.node.map_writes import check_name
 from mesh.node.maps import Map
 from mesh.node.reading import Events
+from mesh.node.status import Status, read_status
 from mesh.node.untrusted import UntrustedEntries
 
 _POLL_S: Final = 0.1
@@ -54,6 +55,10 @@ class Node:
     def peers(self) -> list[str]:
         """The sorted names of the members that are connected directly."""
         return sorted(peer.name for peer in self._host.node.links.copy().values())
+
+    def status(self) -> Status:
+        """Return the node's peers, errors, unconfirmed entries and quota, without waiting for the disk or network."""
+        return self._host.calls.run_sync(read_status, self._host)
 
     async def append(self, kind: int, body: bytes) -> Entry:
         """Sign an entry, and store it so that it survives a power cut. Peers receive it only after that.

@@ -28,10 +28,6 @@ _ALL_INTERFACES: Final = "0.0.0.0"
 _PORT_MAX: Final = 65_535
 
 
-def _log_unreachable(peer: Endpoint, reason: str) -> None:
-    LOGGER.warning("cannot reach %s: %s; still trying", peer, reason)
-
-
 def _endpoint(address: object, *, lowest_port: int) -> Endpoint:
     match address:
         case (str(host), int(port)) if host and lowest_port <= port <= _PORT_MAX:
@@ -103,12 +99,13 @@ async def _open_on_trio(path: Path, settings: NetworkSettings, make_calls: MakeC
             try:
                 await import_handed_over(running)
                 nursery.start_soon(running.appender.run)
-                network = Network(running, settings, partial(LOGGER.warning, "%s"), on_unreachable=_log_unreachable)
+                network = Network(running, settings, partial(LOGGER.warning, "%s"), errors=running.errors)
                 yield Node(running, await nursery.start(network.run))
             except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
                 failure = error  # Raised below, where no nursery wraps it in a group.
             finally:
                 await running.calls.close()
+                running.confirmations.save()
                 nursery.cancel_scope.cancel()
     if failure is not None:
         raise failure

@@ -31,6 +31,7 @@ from mesh.shell.devices.host import Host
 from mesh.shell.net import discovery_events
 from mesh.shell.net.causes import describe_dial_error
 from mesh.shell.net.close_reasons import describe_close_reason
+from mesh.shell.net.connection_errors import ConnectionErrors, ErrorLog
 from mesh.shell.net.duplicate_identity import DuplicateDetector
 from mesh.shell.net.inbound import (
     HandshakeLimiter,
@@ -110,9 +111,9 @@ class Network:
     port: int = 0
     on_found: Callable[[discovery_events.PeerFound], None] = field(default=lambda peer: None)
     """Called for every device that discovery reports, in any zone."""
-    on_unreachable: Callable[[Endpoint, str], None] = field(default=lambda peer, reason: None)
-    """Called when a configured peer cannot be reached, once per outage."""
-    _unreachable: set[Endpoint] = field(default_factory=set)
+    errors: ErrorLog | None = None
+    """Keeps the last error of each peer, also if it is merely unreachable. `report` then gets no refusals."""
+    _peer_errors: ConnectionErrors = field(init=False)
     _last_link_number: int = 0
     _zone_scope: trio.CancelScope | None = None
     """The scope of all tasks for the current zone, cancelled by :meth:`move`."""
@@ -130,6 +131,7 @@ class Network:
 
     def __post_init__(self) -> None:
         self._cache = PeerCache(self.device.identity)
+        self._peer_errors = ConnectionErrors(self.errors, self.device.node)
         self._policy = LinkPolicy(self.device.certificate, self.device.node.revocations)
         self._duplicates = DuplicateDetector(self.device.certificate, self.report)
         self.device.alerts.add_source(self._duplicates.alerts)
@@ -149,6 +151,7 @@ class Network:
         if link in self.links:
             if blame_peer:
                 self.refused += 1
+                self._peer_errors.report(self.links[link].peer.node, _describe_refusal(self.links[link].peer, reason))
             else:
                 self._duplicates.closed_by(self.links[link].peer, reason)
                 self._revocation.closed_by(self.links[link].peer, reason)
@@ -158,6 +161,8 @@ class Network:
     def on_ready(self, link: int) -> None:
         zone, state, peers = self.device.node.zone_of(link), self.links.get(link), self._peer_manager
         self._notify_peer_manager(LinkReady(link, zone))
+        if state is not None:
+            self._peer_errors.clear(state.peer.node)
         # A bye that arrived together with the hello has already removed the link, and its zone, from the node.
         if peers is not None and state is not None and state.route is not None and link in self.device.node.links:
             peers.apply(peers.book.on_ready(link, state.peer.node, zone, state.route, is_extended=state.is_extended))
@@ -248,6 +253,8 @@ class Network:
                     "port 0 for any free port"
                 ) from error
             raise LocalError(f"cannot listen on {listen}: {error.strerror}; nothing was started") from error
+        if bound.is_pending and self.errors is not None:
+            self.errors.report("listener", f"this machine lacked the address {listen.host} at the start", expires=True)
         if listen.is_wildcard and (ipv6 := await listen_ipv6(transport, "::", bound.port, self.report)):
             return BoundListeners([*bound.listeners, *ipv6.listeners], bound.port)
         return bound
@@ -270,6 +277,8 @@ class Network:
                     transport, stream, scope, dialled=candidate is not None, expected=expected
                 )
                 node = peer.node
+                if candidate is not None and expected is None:
+                    self._peer_errors.responders[candidate] = node
                 if negotiated_protocol(stream) == PROBE_PROTOCOL:
                     await self._answer_probe(stream, peer, scope)
                 elif link := await self._admit(stream, Connection(peer, instance, candidate), scope):
@@ -283,7 +292,7 @@ class Network:
         except (PeerError, trio.TooSlowError) as error:
             self.refused += 1
             reason = "the handshake timed out" if isinstance(error, trio.TooSlowError) else str(error)
-            self.report(f"a connection was refused: {reason}")
+            self._report_failure(candidate or "unknown", f"a connection was refused: {reason}")
             if isinstance(error, ForeignCertificate):
                 return DialResult(linked=False, is_misdirected=True)
         finally:
@@ -310,13 +319,11 @@ class Network:
         closed = self._policy.on_closed(link.number, reason, trio.current_time())
         was_established = self.device.link_ended(link.number, reason, has_failed=link.has_failed)
         # Earlier releases close the duplicate of two simultaneous dials without a bye.
-        if (
-            not was_established
-            and self._policy.link_to(link.peer) is None
-            and ENOUGH_LINKS not in reason
-            and NEWER_LINK not in reason
-        ):
-            self.report(f"cannot connect to {link.peer.name}: {describe_close_reason(reason)}")
+        if not was_established and self._policy.link_to(link.peer) is None and NEWER_LINK not in reason:
+            if ENOUGH_LINKS not in reason:
+                self._report_failure(link.peer.node, _describe_refusal(link.peer, reason))
+            elif link.peer.node in self._peer_errors.responders.values():  # A configured peer may be the only one.
+                self._peer_errors.report(link.peer.node, _describe_refusal(link.peer, reason))
         if (peers := self._peer_manager) is not None:
             peers.book.on_closed(link.number)
             peers.handle(closed)
@@ -324,6 +331,11 @@ class Network:
                 peers.apply(peers.book.on_revoked(link.peer.node))
         if not self.links:
             self._no_links.set()
+
+    def _report_failure(self, peer: str, text: str) -> None:
+        self._peer_errors.report(peer, text)
+        if self.errors is None:
+            self.report(text)
 
     async def _authenticate(
         self,
@@ -390,7 +402,7 @@ class Network:
         )
 
         async def dial(candidate: str, address: Address) -> DialResult:
-            if (stream := await self._connect(transport, address)) is None:
+            if (stream := await self._connect(transport, address, candidate)) is None:
                 return DialResult(linked=False)
             return await self._run_link(transport, stream, candidate, None if candidate in addresses else candidate)
 
@@ -430,13 +442,15 @@ class Network:
                     case discovery_events.PeerFound():
                         peer_manager.on_discovered(event)
                         self.on_found(event)
+                        self._peer_errors.clear("discovery")
                     case discovery_events.PeerLost(name):
                         peer_manager.on_lost(name)
+                        self._peer_errors.clear(name.partition(".")[0])
                     case discovery_events.OwnNameAnnounced():
                         with suppress(trio.WouldBlock):
                             suspect.send_nowait(event)
                     case discovery_events.NoNetwork(reason):
-                        self.report(reason)
+                        self._report_failure("discovery", reason)
                     case discovery_events.TooManyNames(name):
                         self.report(f"too many devices were discovered on this network; ignoring {name}")
 
@@ -455,18 +469,19 @@ class Network:
                     await trio.aclose_forcefully(stream)
             await trio.sleep(OWN_NAME_PAUSE_S)
 
-    async def _connect(self, transport: LinkTransport, address: Address) -> trio.abc.Stream | None:
-        peer = Endpoint(*address)
+    async def _connect(self, transport: LinkTransport, address: Address, candidate: str = "") -> trio.abc.Stream | None:
         try:
             with trio.fail_after(DIAL_S_MAX):
-                stream = await transport.dial(*address)
+                return await transport.dial(*address)
         except (OSError, UnicodeError, trio.TooSlowError) as error:
-            if peer in self.settings.peers and peer not in self._unreachable:
-                self._unreachable.add(peer)
-                self.on_unreachable(peer, describe_dial_error(error))
+            # An address that was only remembered, or shared by a peer, is not expected to work.
+            if self.is_announced(candidate) or candidate in static_candidates([address]):
+                self._peer_errors.report(candidate, f"cannot be reached: {describe_dial_error(error)}; still trying")
             return None
-        self._unreachable.discard(peer)
-        return stream
+
+
+def _describe_refusal(peer: DeviceCertificate, reason: str) -> str:
+    return f"cannot connect to {peer.name}: {describe_close_reason(reason)}"
 
 
 async def _reject(stream: trio.abc.Stream, reason: str) -> None:

@@ -381,7 +381,9 @@ async def test_unreachable_peer_is_logged(tmp_path, monkeypatch):
         closed.bind((HOST, 0))
         port = closed.getsockname()[1]
         async with open_node(tmp_path / "a", host=HOST, peers=[(HOST, port)]):
-            assert await take(warnings, 1) == [f"cannot reach {HOST}:{port}: connection refused; still trying"]
+            assert await take(warnings, 1) == [
+                f"peer {HOST}:{port}: cannot be reached: connection refused; still trying"
+            ]
 
 
 async def test_iterators_that_share_a_cursor_divide_the_events(start):

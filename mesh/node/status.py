@@ -1,0 +1,83 @@
+"""A snapshot of a node's peers, errors and quota."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import trio
+
+from mesh.limits import QUOTA_WARN_SHARE
+from mesh.node.host import IndexHost
+from mesh.node.index import APPLICATION_LANE
+from mesh.shell.system.alerts import ALERTS_PER_SOURCE_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class PeerStatus:
+    """A member that is connected directly. A dead link is noticed after five seconds.
+
+    Attributes:
+        name: The name under which it was enrolled.
+        in_sync: Its latest report, due every two seconds, matches what this node stores. Any write ends that until
+            the next report. The logs of members that are revoked or over their quota are not compared.
+    """
+
+    name: str
+    in_sync: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """What a node knew when `Node.status` was called.
+
+    Attributes:
+        peers: Sorted by name.
+        errors: The last error of each source that is in trouble, for people to read. It goes when the source works
+            again. One about connections or received data also goes five minutes after it last occurred, a copied
+            directory after ten, and an unproven report of a revocation after an hour. None survives a restart.
+        unconfirmed: This member's entries that no unrevoked peer has confirmed, over a direct link, to be on its disk.
+            Folders and phones confirm nothing. After a crash it may be too high until a peer connects. Forked logs
+            are not counted.
+        bytes_used: The size of this member's entries that are stored here, with their headers.
+        bytes_allowed: The quota for that size. Appending fails from 99% of either quota on.
+        runs_used: This member's logs that are stored here: one for each run that appended.
+        runs_allowed: The quota for that number.
+        revoked: This node has stored its member's revocation. A node that is cut off cannot know of one.
+    """
+
+    peers: tuple[PeerStatus, ...]
+    errors: Mapping[str, str]
+    unconfirmed: int
+    bytes_used: int
+    bytes_allowed: int
+    runs_used: int
+    runs_allowed: int
+    revoked: bool
+
+
+def read_status(host: IndexHost) -> Status:
+    host.calls.require_open()
+    usage = host.usage(APPLICATION_LANE)
+    links = sorted(host.node.status(trio.current_time()).peers, key=lambda link: link.peer.name)
+    return Status(
+        peers=tuple(PeerStatus(link.peer.name, link.in_step and not link.we_lack.entries) for link in links),
+        errors=_current_errors(host),
+        unconfirmed=host.confirmations.count_unconfirmed(),
+        bytes_used=usage.size_bytes,
+        bytes_allowed=usage.quota.size_bytes,
+        runs_used=len(usage.used_logs),
+        runs_allowed=usage.quota.logs,
+        revoked=host.is_revoked,
+    )
+
+
+def _current_errors(host: IndexHost) -> dict[str, str]:
+    errors = host.errors.by_source
+    for alert in host.alerts.current():
+        errors[alert.code] = "; ".join(filter(None, (errors.get(alert.code), alert.text, alert.todo)))
+    usages = (usage for usage in host.node.quotas.all() if usage.device.serial not in host.node.revocations)
+    for usage in sorted(usages, key=lambda usage: usage.share)[-ALERTS_PER_SOURCE_MAX:]:
+        if usage.share >= QUOTA_WARN_SHARE:
+            errors[f"quota {usage.device.name}"] = f"{int(100 * usage.share)}% is used; enrol a member to replace it"
+    return errors
