@@ -91,7 +91,8 @@ class _Exchange:
     async def run(self) -> ExchangeResult:
         await self._in_thread(self._files.create)
         for _ in range(_SCANS_MAX):
-            await self._import(await self._in_thread(self._files.scan))
+            with self._host.importing():
+                await self._import(await self._in_thread(self._files.scan))
             if not await self._needs_rescan():
                 break
         problems = [f"{file.path}: {problem}" for file, problem in self._problems.items()]

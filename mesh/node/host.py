@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -59,22 +60,17 @@ class IndexHost(Host):
         self.folders: Folders | None = None
         self._is_writing_proofs = False
         self.followers = trio.lowlevel.ParkingLot()
-        self._synced_links: set[int] = set()
+        self.node.keep_author_order()
 
-    @property
-    def is_synced(self) -> bool:
-        links = self.node.links.keys()
-        return bool(links) and links <= self._synced_links and not self.node.pending_logs
-
-    def sync_again(self) -> None:
-        """Forget which links were in sync, since one may have stalled unnoticed."""
-        self._synced_links.clear()
-        self.node.resync()
-        self.post(events.Tick())
-
-    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
-        self._synced_links.discard(link)
-        return super().link_ended(link, reason, has_failed=has_failed)
+    @contextmanager
+    def importing(self) -> Iterator[None]:
+        """Hold back new logs whose predecessors are missing, because the block may import those too."""
+        self.node.holdback.imports += 1
+        try:
+            yield
+        finally:
+            self.node.holdback.imports -= 1
+            self.post(events.Tick())
 
     async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:
         for log_id in self.node.frontier.logs:
@@ -107,10 +103,8 @@ class IndexHost(Host):
             self._spawn(self.append_control, [EntryDraft(Lane.CONTROL, Kind.FORK_PROOF, effect.body)])
             return
         super()._apply_effect(effect)
-        if isinstance(effect, events.Relabel | events.Attached):  # Entries behind a gap have become readable.
+        if isinstance(effect, events.Relabel | events.Attached | events.LogReleased):  # Entries have become readable.
             self.index.touch(effect.log_id)
-        elif isinstance(effect, events.InSync):
-            self._synced_links.add(effect.link)
 
     def _on_notice(self, notice: host_notices.HostNotice) -> None:
         match notice:

@@ -21,6 +21,7 @@ from mesh.node.map_writes import check_name
 from mesh.node.maps import Map
 from mesh.node.reading import Events
 from mesh.node.status import Status, read_status
+from mesh.node.syncing import wait_synced
 from mesh.node.untrusted import UntrustedEntries
 
 _POLL_S: Final = 0.1
@@ -95,7 +96,8 @@ class Node:
     def read(self, cursor: Cursor | None = None, *, untrusted: bool = False) -> AsyncIterator[Event]:
         """Iterate over the events after `cursor`, and stop when none is left.
 
-        The entries of one log come in order. Different logs have no defined order, even if they have one author.
+        One author's entries come in the order written, also across restarts: they are held back while a peer or an
+        import offers earlier ones. Entries that nobody offers are not awaited, and are delivered if they arrive later.
 
         Args:
             cursor: Advanced with each event, before the loop's body runs. The default starts at the beginning.
@@ -218,24 +220,19 @@ class Node:
         )
 
     async def wait_synced(self, *names: str) -> None:
-        """Wait until this node has caught up with every connected peer, and no download is pending.
+        """Wait until this node and each connected peer have exchanged the entries that they had at the call.
 
-        A peer is caught up with once it reports, after this call, the same entries as this node has. That takes up to
-        two seconds on an idle link, and longer under constant writes. Without a peer this waits forever, so set a
-        timeout.
+        Further writes do not prolong the wait. A peer that disconnects is no longer awaited, unless it is named.
+        Without a peer this waits forever, so set a timeout.
 
         Args:
-            names: Members that must be among the connected peers. Otherwise, the first peer that connects may be all.
+            names: Members to sync with too, directly or through others. They must be running. Without names, the first
+                peer that connects may be the only one.
         """
-        await run_and_merge(self, self._wait_synced, names)
-
-    async def _wait_synced(self, names: Iterable[str]) -> None:
-        host = self._host
-        host.sync_again()
-        await self._wait_until(lambda: host.is_synced and set(names) <= set(self.peers))
+        await run_and_merge(self, wait_synced, self._host, names)
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        """Poll, because the state machine has no effect for a confirmation or a finished download."""
+        """Poll, because the state machine has no effect for a confirmation."""
         await trio.lowlevel.checkpoint()
         while not condition():  # noqa: ASYNC110
             await trio.sleep(_POLL_S)

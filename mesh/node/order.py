@@ -2,37 +2,51 @@
 
 from __future__ import annotations
 
-from mesh.core.lineage import log_number
+from collections import OrderedDict
+from heapq import heappop, heappush
+
+from mesh.core.lineage import log_order
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
 
 
 class UnreadLogs:
-    """The application's logs in which one feed may find further entries."""
+    """The application's logs in which one feed may find further entries.
+
+    An `ordered` feed skips the logs that are held back. The index reports them as changed when they are released.
+    """
 
     def __init__(self, host: IndexHost, *, ordered: bool) -> None:
-        self._index, self._logs, self._is_ordered = host.index, host.node.frontier.logs, ordered
+        self._index, self._logs = host.index, host.node.frontier.logs
+        self._held_back = host.node.holdback if ordered else ()
         self._index_version = 0
-        self._unread: dict[bytes, None] = {}
+        self._unread: set[bytes] = set()
+        self._heaps = OrderedDict[int, list[tuple[tuple[int, int, bytes], bytes]]]()
+        """By author's serial, in the order of their turns. A heap may still list discarded logs."""
 
     def add(self, log_id: bytes) -> None:
-        """Queue a log behind the others."""
-        if log_id in self._index.log_ids and self._logs[log_id].genesis.lane is APPLICATION_LANE:
-            self._unread.pop(log_id, None)
-            self._unread[log_id] = None
+        """Queue a log, and move its author behind the others."""
+        is_readable = log_id in self._index.log_ids and log_id not in self._held_back
+        if is_readable and (genesis := self._logs[log_id].genesis).lane is APPLICATION_LANE:
+            if log_id not in self._unread:
+                self._unread.add(log_id)
+                heappush(self._heaps.setdefault(genesis.certificate.serial, []), (log_order(genesis), log_id))
+            self._heaps.move_to_end(genesis.certificate.serial)
 
     def discard(self, log_id: bytes) -> None:
         """Note that the feed has read all of a log's trusted entries."""
-        self._unread.pop(log_id, None)
+        self._unread.discard(log_id)
 
     def first(self) -> bytes | None:
         """Return the log to read, or None. A member's older logs come first."""
         changed, self._index_version = self._index.changed_since(self._index_version), self._index.version
-        for log_id in sorted(changed, key=self._age_order) if self._is_ordered else changed:
+        for log_id in sorted(changed, key=lambda log_id: self._logs[log_id].genesis.time_ms):
             self.add(log_id)
-        return next(iter(self._unread), None)
-
-    def _age_order(self, log_id: bytes) -> tuple[int, int]:
-        """The time breaks ties, which arise when a member is restored from a backup."""
-        genesis = self._logs[log_id].genesis
-        return log_number(genesis), genesis.time_ms
+        while self._heaps:
+            if not (heap := next(iter(self._heaps.values()))):
+                self._heaps.popitem(last=False)
+            elif heap[0][1] in self._unread:
+                return heap[0][1]
+            else:
+                heappop(heap)
+        return None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -18,10 +18,11 @@ from mesh.core.kinds import Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.limits import BATCH_ENTRIES_MAX, DIALS_MAX
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
+from mesh.replication.barrier import POLL_S, Barrier
+from mesh.replication.priority import Priority, priority_of
 from mesh.replication.progress import PeerProgress
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import distribute_missing_keys
-from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.net.discovery_events import PeerFound
 from mesh.shell.net.network import Endpoint, Network
 
@@ -31,11 +32,10 @@ _NEXT_S: Final = 3.0
 """Timeout for each further device."""
 _DIRECT_S: Final = 5.0
 """Timeout for a device whose address is known."""
-_COMPARE_S: Final = 2.0
-"""The time that an out-of-sync peer gets to offer entries that the manager lacks."""
+_BACKLOG_S: Final = 2.0
+"""After this long, a device that is far behind confirms as soon as it has the manager's logs and the control logs."""
 _STALL_S: Final = 4 * QUARANTINE_PAUSE_S
 """Timeout for progress of a peer that is downloading from the manager."""
-_POLL_S: Final = 0.1
 
 
 class PublishingRound:
@@ -44,8 +44,6 @@ class PublishingRound:
     def __init__(self, device: Device, network: Network, retired: Collection[int]) -> None:
         self.reached: dict[str, DeviceCertificate] = {}
         """Devices that confirmed holding the manager's entries, by node name."""
-        self.was_in_sync = False
-        """True if the manager also received all entries of at least one of them."""
         self.undelivered = 0
         """Entries of other devices, such as those loaded from a disk, that no peer has confirmed."""
         self.discovered: dict[str, PeerFound] = {}
@@ -54,18 +52,20 @@ class PublishingRound:
         self._network = network
         self._device = device
         self._retired = retired
-        self._notices = self._device.subscribe()
+        self._barriers: dict[int, tuple[DeviceCertificate, object, Barrier]] = {}
+        """By link: the peer, the version that it is to confirm, and the barrier for that."""
         self._confirmed_versions: dict[str, object] = {}
         self._lacks_multicast = False
         self._attempts = Counter[str]()
         network.on_found = lambda peer: self.discovered.update({peer.node: peer})
 
+    @property
+    def was_in_sync(self) -> bool:
+        """True if the manager received all entries of at least one device, which each confirmation implies."""
+        return bool(self.reached)
+
     async def run(self) -> None:
         """Visit every device. If cancelled, the results so far remain valid."""
-        with self._notices:
-            await self._visit_all()
-
-    async def _visit_all(self) -> None:
         await self._collect(_FIRST_S, _NEXT_S, is_done=lambda: False)
         # Where mDNS works, a remembered device that it does not announce is switched off, and not worth waiting for.
         self._lacks_multicast = self._network.settings.mdns and not all(map(self._network.is_announced, self.reached))
@@ -94,14 +94,14 @@ class PublishingRound:
                     break
                 if self.undelivered < fewest:
                     fewest, stalled.deadline = self.undelivered, now() + _STALL_S
-                await trio.sleep(5 * _POLL_S)
+                await trio.sleep(10 * POLL_S)
         if fewest < math.inf:
             await self._collect(_NEXT_S, _NEXT_S, is_done=lambda: False)
 
     def _count_undelivered(self, peer: PeerProgress) -> int:
         """Ignore a small lag, which live sales cause, and entries after a cutoff, which the peer may refuse."""
         node, lag = self._device.node, peer.they_lack.entries
-        count = lag if lag > BATCH_ENTRIES_MAX and not self.was_in_sync else 0
+        count = lag if lag > BATCH_ENTRIES_MAX and not peer.in_step else 0
         for log_id, seqs in peer.unconfirmed_quarantined:
             cutoffs = node.quotas.cutoffs(node.frontier.logs[log_id].genesis.certificate, log_id)
             count += len(range(seqs.start, min(seqs.stop, max((cutoff.seq + 1 for cutoff in cutoffs), default=0))))
@@ -159,7 +159,8 @@ class PublishingRound:
             with trio.move_on_at(deadline) as waiting:
                 node = await self._next_confirmation()
             if waiting.cancelled_caught:
-                if self._device.entries_held == stored or not self._device.node.status(deadline).coming.entries:
+                is_downloading = self._device.node.pending_logs or self._device.node.status(deadline).coming.entries
+                if self._device.entries_held == stored or not is_downloading:
                     return
             elif node in confirmed:
                 continue
@@ -171,25 +172,28 @@ class PublishingRound:
             deadline = trio.current_time() + next_s
 
     async def _next_confirmation(self) -> str:
-        peer = None
-        while peer is None:
-            with trio.move_on_after(_POLL_S):
-                while not isinstance(notice := await self._notices.receive(), PeerInSync):
-                    pass
-                peer, self.was_in_sync = notice.peer, True
-            peer = peer or next(self._acknowledging_peers(), None)
-        self.reached[peer.node] = peer
-        self._confirmed_versions[peer.node] = self._version()
-        return peer.node
+        while True:
+            node = self._poll_barriers(trio.current_time())
+            self._device.tick_if_due()
+            if node is not None:
+                return node
+            await trio.sleep(POLL_S)
 
-    def _acknowledging_peers(self) -> Iterator[DeviceCertificate]:
-        """Yield unconfirmed peers that have stored all of the manager's logs.
+    def _poll_barriers(self, now: float) -> str | None:
+        """Record and return a device that has newly confirmed, if any."""
+        node, current = self._device.node, self._version()
+        for link, peer in node.links.items():
+            if link not in self._barriers and self._confirmed_versions.get(peer.node) != current:
+                self._barriers[link] = peer, current, Barrier(node.surveyor, link, now)
+        for link, (peer, version, barrier) in list(self._barriers.items()):
+            if barrier.poll(now) if now < barrier.started_at + _BACKLOG_S else barrier.poll(now, self._is_essential):
+                del self._barriers[link]
+                self.reached[peer.node], self._confirmed_versions[peer.node] = peer, version
+                return peer.node
+            if not barrier.is_connected:
+                del self._barriers[link]
+        return None
 
-        While sales keep arriving, two devices may never hold exactly the same entries at one moment.
-        """
-        now = trio.current_time()
-        status = self._device.node.status(now)
-        for progress in status.peers:
-            has_all = status.own_logs and all(progress.link in log.acknowledged_on for log in status.own_logs)
-            if has_all and now - progress.met_at >= _COMPARE_S and not self._is_current(progress.peer.node):
-                yield progress.peer
+    def _is_essential(self, log_id: bytes) -> bool:
+        frontier = self._device.node.frontier
+        return log_id in self._device.own_logs or priority_of(frontier, frontier.logs[log_id]) is Priority.CONTROL

@@ -93,7 +93,7 @@ class AntiEntropy:
         self._exchange = DigestExchange()
         self.link_up = self._exchange.link_up
         self.link_slow = self._exchange.link_slow
-        self.restart = self._exchange.restart
+        self.oldest_first = False
         self._quarantine_pauses: dict[int, tuple[int, float]] = {}
         """By link: the admission version at the last comparison of quarantined logs, and the next interval."""
         self.due_at = math.inf
@@ -222,7 +222,8 @@ class AntiEntropy:
             effects.append(Send(link_id, messages.encode_message(request)))
 
     def _send_frontier(self, link_id: int, log_ids: Iterable[bytes], effects: list[Effect]) -> None:
-        effects += [Send(link_id, messages.encode_message(part)) for part in frontier_parts(self._frontier, log_ids)]
+        parts = frontier_parts(self._frontier, log_ids, oldest_first=self.oldest_first)
+        effects += [Send(link_id, messages.encode_message(part)) for part in parts]
 
     def _on_summary(self, link_id: int, summary: LogSummary) -> None:
         if summary.heads:
@@ -254,8 +255,8 @@ class AntiEntropy:
         missing, log = self._frontier.missing_entries(log_id, target.seq), self._frontier.logs.get(log_id)
         if is_announced and missing <= LIVE_ENTRIES_MAX:
             return Urgency.AT_ONCE
-        is_money = log is not None and log.genesis.lane is Lane.MONEY
-        return Urgency.LAST if missing >= OVERSIZED_ENTRIES and not is_money else Urgency.IN_ORDER
+        keeps_place = self.oldest_first or (log is not None and log.genesis.lane is Lane.MONEY)
+        return Urgency.LAST if missing >= OVERSIZED_ENTRIES and not keeps_place else Urgency.IN_ORDER
 
     def _record_peer_head(self, link_id: int, log_id: bytes, head: Position) -> None:
         link = self._links[link_id]
@@ -278,13 +279,16 @@ class BucketDiff:
 
 
 def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[messages.BucketLogs]:
-    """Yield our log digests for the buckets that differ from `theirs`. Only an oversized bucket spans frames."""
+    """Yield our log digests for the buckets that differ from `theirs`."""
     ours = frontier.bucket_digests()
+    return list_buckets(frontier, [index for index in range(BUCKETS_COUNT) if ours[index] != theirs[index]])
+
+
+def list_buckets(frontier: Frontier, indexes: Iterable[int]) -> Iterator[messages.BucketLogs]:
+    """Yield our log digests for these buckets. Only an oversized bucket spans frames."""
     buckets: set[int] = set()
     digests: list[bytes] = []
-    for index in range(BUCKETS_COUNT):
-        if ours[index] == theirs[index]:
-            continue
+    for index in indexes:
         logs = frontier.bucket_logs(index)
         if digests and len(digests) + len(logs) > DIGESTS_PER_FRAME:
             yield messages.BucketLogs(frozenset(buckets), tuple(digests))
@@ -311,8 +315,10 @@ def diff_buckets(frontier: Frontier, message: messages.BucketLogs) -> BucketDiff
     )
 
 
-def frontier_parts(frontier: Frontier, log_ids: Iterable[bytes]) -> Iterator[messages.FrontierPart]:
+def frontier_parts(
+    frontier: Frontier, log_ids: Iterable[bytes], *, oldest_first: bool = False
+) -> Iterator[messages.FrontierPart]:
     """Pack summaries into frames by priority, because the peer fetches logs in the order it learns of them."""
-    summaries = [log.summary() for log in in_transfer_order(frontier, log_ids)]
+    summaries = [log.summary() for log in in_transfer_order(frontier, log_ids, oldest_first=oldest_first)]
     for start in range(0, len(summaries), LOGS_PER_FRAME):
         yield messages.FrontierPart(tuple(summaries[start : start + LOGS_PER_FRAME]))

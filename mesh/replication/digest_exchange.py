@@ -79,12 +79,6 @@ class DigestExchange:
     def on_hello(self, link: int) -> None:
         self._catching_up.add(link)
 
-    def restart(self, link: int) -> None:
-        """Catch up again, so that only a digest that is yet to arrive shows the link to be in sync."""
-        state = self._links[link]
-        state.sent = state.received = b""
-        self._catching_up.add(link)
-
     def on_sent(self, link: int, digest: bytes, now: float) -> None:
         """Record an outgoing digest, and back off if it closely follows the previous one."""
         state = self._links[link]

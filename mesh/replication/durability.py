@@ -42,8 +42,6 @@ class OwnLogReplicas:
     kept_by_two: int
     holders: tuple[DeviceCertificate, ...]
     """Devices that store part of the log, longest prefix first."""
-    acknowledged_on: frozenset[int] = frozenset()
-    """Current links whose peers acknowledged the whole log. Unlike `holders`, this is not truncated."""
 
 
 @dataclass(slots=True)
@@ -55,8 +53,6 @@ class _LinkAcks:
     is_shared: bool = False
     serial: int = 0
     """The peer's certificate serial, set by its hello."""
-    acknowledged: dict[bytes, int] = field(default_factory=dict)
-    """The highest seq acknowledged on this link, by own log."""
     ahead: dict[bytes, int] = field(default_factory=dict)
     """Acknowledged seqs beyond the own head, by own log."""
 
@@ -140,7 +136,6 @@ class DurabilityTracker:
                 self._record(state, log_id, seq)
 
     def _record(self, state: _LinkAcks, log_id: bytes, seq: int) -> None:
-        state.acknowledged[log_id] = max(seq, state.acknowledged.get(log_id, -1))
         holders = self._acknowledged.setdefault(log_id, {})
         holders[state.serial] = max(seq, holders.get(state.serial, -1))
         if len(holders) > TRACKED_REPLICAS_MAX:
@@ -167,12 +162,7 @@ class DurabilityTracker:
             }
             ranked = sorted(seqs, key=lambda serial: (-seqs[serial], serial))
             by_one, by_two = (*(seqs[serial] for serial in ranked), -1, -1)[:2]
-            links = frozenset(
-                link
-                for link, state in self._links.items()
-                if state.acknowledged.get(log_id) == head and state.serial not in revocations
-            )
-            yield OwnLogReplicas(log_id, head, by_one, by_two, tuple(self._holders[serial] for serial in ranked), links)
+            yield OwnLogReplicas(log_id, head, by_one, by_two, tuple(self._holders[serial] for serial in ranked))
 
     def _own_head(self, log_id: bytes) -> int:
         return self._frontier.logs[log_id].branches[OWN_BRANCH].head.seq

@@ -267,6 +267,13 @@ class PeerReady:
 
 
 @dataclass(frozen=True, slots=True)
+class LogReleased:
+    """A log has left the hold-back queue, and may be delivered."""
+
+    log_id: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class InSync:
     """Both ends of a link store the same entries. Emitted each time the link has caught up."""
 
@@ -304,6 +311,7 @@ Effect: TypeAlias = (
     | PeerPlan
     | PeerReady
     | InSync
+    | LogReleased
     | ContactsReceived
     | Note
 )

@@ -37,18 +37,21 @@ from mesh.replication import events, messages
 from mesh.replication.announcements import Announcer
 from mesh.replication.anti_entropy import AntiEntropy
 from mesh.replication.backlog import Backlog, BacklogMonitor
+from mesh.replication.barrier import REPLY, REQUEST, BarrierRelay
 from mesh.replication.broadcast_tree import BroadcastTrees
 from mesh.replication.deferral import DeferredMessages, LinkMessage
 from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Branch, Frontier, LogState
+from mesh.replication.holdback import HoldbackQueue
 from mesh.replication.ingest import Ingester, authenticate
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
 from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
 from mesh.replication.progress import LinkSnapshot, NodeStatus, PeerOffer, ProgressTracker
 from mesh.replication.session import Session
+from mesh.replication.survey import Surveyor
 
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""
@@ -110,6 +113,9 @@ class Node:
         )
         self._durability = DurabilityTracker(self.frontier, self._ingester.own, self._ingester.untrusted_from)
         self._deferred = DeferredMessages(self.frontier)
+        self.surveyor = Surveyor(self.frontier, self._links, self.would_store)
+        self.barriers = BarrierRelay(self.surveyor)
+        self.holdback = HoldbackQueue(self.surveyor, self._fetches)
         self._timer_at = math.inf
         """Lower bound for the next request timeout, keepalive or idle timeout."""
 
@@ -155,6 +161,7 @@ class Node:
             if any(isinstance(effect, events.Revoked) for effect in effects):
                 self._drop_revoked(effects)
             self._plumtree.push(effects)
+        self._advance_waits(now, effects, at_tick=isinstance(event, events.Tick))
         self._send_wants(now, effects)
         self._send_announcements(now, effects)
         self._anti_entropy.advance(now, effects, at_tick=isinstance(event, events.Tick))
@@ -162,7 +169,8 @@ class Node:
 
     def deadline(self) -> float:
         """Return the time of the next `Tick`, or infinity if no timer is pending."""
-        return min(self._timer_at, self._anti_entropy.due_at, self._announcer.due_at, self._deferred.due_at)
+        waits_at = -math.inf if self.surveyor.has_frames else min(self.barriers.due_at, self.holdback.due_at)
+        return min(self._timer_at, self._anti_entropy.due_at, self._announcer.due_at, self._deferred.due_at, waits_at)
 
     def wanted_bytes(self, link: int) -> int:
         """Return the number of bytes that the link needs to make progress. The caller may buffer until then."""
@@ -274,11 +282,9 @@ class Node:
         """Return the progress of catching up if this device is far behind its peers, otherwise None."""
         return self._backlog.current(now)
 
-    def resync(self) -> None:
-        """Compare digests again on every link, starting with the next event. Each link then reports `InSync` anew."""
-        for link_id, link in self._links.items():
-            if link.live:
-                self._anti_entropy.restart(link_id)
+    def keep_author_order(self) -> None:
+        """Transfer each author's oldest log first, and hold back logs that overtake their predecessors."""
+        self._anti_entropy.oldest_first = True
 
     def own_replicas(self) -> list[OwnLogReplicas]:
         """Return the replication state of this device's own logs, at a cost that does not depend on other logs."""
@@ -359,6 +365,7 @@ class Node:
         self._durability.link_down(link_id)
         self._anti_entropy.link_down(link_id)
         self._fetches.link_down(link_id)
+        self.surveyor.link_down(link_id)
 
     def _receive(self, link_id: int, data: bytes, now: float, effects: list[Effect]) -> bool:
         """Handle or defer the messages that `data` completes. Return True if there were some, and all now wait."""
@@ -378,6 +385,7 @@ class Node:
     def _on_messages(self, group: list[LinkMessage], now: float, effects: list[Effect]) -> None:
         for link_id, message in group:
             if (link := self._links.get(link_id)) is not None:
+                self.surveyor.on_message(link_id, message)
                 try:
                     self._on_message(link_id, link, message, now, effects)
                 except PeerError as error:
@@ -399,7 +407,7 @@ class Node:
                 self._anti_entropy.on_announce(link_id, message)
                 self._plumtree.on_announce(link_id, message, effects)
             case messages.Want():
-                self._on_want(link_id, link, message, effects)
+                self._on_want(link_id, link, message, now, effects)
             case messages.Missing(log_id, target):
                 self._fetches.on_missing(link_id, log_id, target)
                 self._trees.remove_parent(link_id, log_id)
@@ -432,13 +440,17 @@ class Node:
         link.live, link.zone = True, hello.zone
         effects.append(events.PeerReady(link_id, link.peer))
         self._progress.on_hello(link_id, now)
+        self.barriers.on_hello(link.peer.name, now)
         effects += self._durability.on_hello(link_id, link.peer, hello.digest)
         self._anti_entropy.on_hello(link_id, hello.digest, hello.quarantine_digest, now, effects)
 
-    def _on_want(self, link_id: int, link: PeerState, want: messages.Want, effects: list[Effect]) -> None:
+    def _on_want(self, link_id: int, link: PeerState, want: messages.Want, now: float, effects: list[Effect]) -> None:
+        if want.log_id in {REQUEST, REPLY}:
+            self.barriers.on_want(link_id, want, now)
+            return
         log = self.frontier.logs.get(want.log_id)
         branch = None if log is None else self._branch_for(log, want.target)
-        if log is None or branch is None:
+        if log is None or branch is None or want.log_id in self.holdback:
             effects.append(Send(link_id, messages.encode_message(messages.Missing(want.log_id, want.target))))
             return
         link.serving += 1
@@ -507,6 +519,8 @@ class Node:
         tip = Position(batch.last_seq, batch.tip_id)
         link.has[log_id] = max(tip, link.has.get(log_id, tip))
         is_new = any(isinstance(effect, events.Accepted | events.ReadBack) for effect in effects[before:])
+        if is_new and (batch.first_seq <= link.requested.get(log_id, -1) or message.count > LIVE_ENTRIES_MAX):
+            link.served_at = now
         self._fetches.on_batch(link_id, log_id, now, batch)
         stored = sum(len(effect.run.ids) for effect in effects[before:] if isinstance(effect, events.Accepted))
         if stored:
@@ -523,6 +537,17 @@ class Node:
         return parse_genesis(entries[0], self._root)
 
     # -- Requests and timers ---------------------------------------------------------------------------------------
+
+    def _advance_waits(self, now: float, effects: list[Effect], *, at_tick: bool) -> None:
+        if self._anti_entropy.oldest_first:
+            self.holdback.hold_new_logs(effects, now)
+        if at_tick:
+            self.barriers.advance(now)
+            for log_id in self.holdback.release(now):
+                effects.append(events.LogReleased(log_id))
+                self._ingester.new_heads[log_id] = self.frontier.logs[log_id].heads()[-1]
+        if self.surveyor.has_frames:
+            effects += self.surveyor.take_frames()
 
     def _send_wants(self, now: float, effects: list[Effect]) -> None:
         if self._fetches.may_fetch:

@@ -21,12 +21,18 @@ class PeerState:
     zone: str = ""
     live: bool = False
     """True once the peer's hello is accepted."""
-    requested: set[bytes] = field(default_factory=set)
-    """Logs ever requested on this link. Never shrinks, so that late responses are not protocol violations."""
+    requested: dict[bytes, int] = field(default_factory=dict)
+    """The seq first requested of each log. Never shrinks, so that late responses are not protocol violations."""
     awaiting_plan: set[bytes] = field(default_factory=set)
     """Requested logs without a `TransferPlan` yet. Only one plan per request is reported."""
     has: dict[bytes, Position] = field(default_factory=dict)
     """The newest position of each log that the peer is known to have."""
+    confirmed: dict[bytes, int] = field(default_factory=dict)
+    """The heights that the peer has reported since its first survey. `has` also counts entries that are in transit."""
+    matched_version: int = -1
+    """The latest version of our frontier whose digest the peer has sent, since its first survey."""
+    served_at: float = -math.inf
+    """Time at which the peer last delivered part of a backlog, as opposed to live entries."""
     eager: set[bytes] = field(default_factory=set)
     """Logs to which the peer subscribes, and whose new entries we push to it."""
     pruned: set[bytes] = field(default_factory=set)

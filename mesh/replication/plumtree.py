@@ -57,7 +57,7 @@ class Plumtree:
     def send_want(self, link_id: int, log_id: bytes, target: Position, effects: list[Effect]) -> None:
         """Request a log up to `target`, and subscribe to it."""
         link = self._links[link_id]
-        link.requested.add(log_id)
+        link.requested.setdefault(log_id, target.seq)
         link.awaiting_plan.add(log_id)
         link.pruned.discard(log_id)
         log = self._frontier.logs.get(log_id)

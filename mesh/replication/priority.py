@@ -19,7 +19,7 @@ from typing import Final
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane, Role
-from mesh.core.lineage import log_number
+from mesh.core.lineage import log_number, log_order
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.replication.frontier import Frontier, LogState
 
@@ -60,9 +60,11 @@ def transfer_rank(priority: int, *, is_live: bool) -> tuple[int, int]:
     return (0 if is_urgent else 1), priority
 
 
-def in_transfer_order(frontier: Frontier, log_ids: Iterable[bytes]) -> list[LogState]:
-    """Apply :func:`sort_for_transfer` to stored logs."""
+def in_transfer_order(frontier: Frontier, log_ids: Iterable[bytes], *, oldest_first: bool = False) -> list[LogState]:
+    """Apply :func:`sort_for_transfer` to stored logs, or put each author's `oldest_first` within a priority."""
     logs = (frontier.logs[log_id] for log_id in log_ids)
+    if oldest_first:
+        return sorted(logs, key=lambda log: (priority_of(frontier, log), log_order(log.genesis)))
     order = sort_for_transfer({log.log_id: (log.genesis, priority_of(frontier, log)) for log in logs})
     return [frontier.logs[log_id] for log_id in order]
 

@@ -7,8 +7,8 @@ from mesh.core.kinds import Role
 from mesh.limits import TRACKED_REPLICAS_MAX
 from mesh.office.publishing import PublishingRound
 from mesh.office.venue import accept_response, create_venue, edit_document, enrol
+from mesh.replication.frontier import Frontier
 from mesh.shell.devices.device import open_device
-from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
@@ -23,7 +23,8 @@ async def run_device(directory, peers=(), *, task_status):
 
 
 @pytest.mark.full
-async def test_devices_confirm_by_acknowledging_the_logs_of_the_office(tmp_path, nursery):
+async def test_devices_confirm_without_ever_having_the_same_digest(tmp_path, nursery, monkeypatch):
+    monkeypatch.setattr(Frontier, "main_digest", lambda frontier: id(frontier).to_bytes(32, "big"))
     venue, bars = tmp_path / "event", []
     await create_venue(venue, "manager", ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"", b""))
     for name in map(str, range(TRACKED_REPLICAS_MAX + 1)):
@@ -32,9 +33,7 @@ async def test_devices_confirm_by_acknowledging_the_logs_of_the_office(tmp_path,
         bars.append(await nursery.start(run_device, tmp_path / name))
     await edit_document(venue, ConfigEdit(per_tap_cap_minor=2000))
     office = await nursery.start(run_device, venue / "manager", tuple(Endpoint(HOST, bar.port) for bar in bars))
-    notify = office.device.notify
-    office.device.on_notice = lambda notice: isinstance(notice, PeerInSync) or notify(notice)
     publishing = PublishingRound(office.device, office, retired=())
     await publishing.run()
-    assert (len(publishing.reached), publishing.unreached(), publishing.was_in_sync) == (len(bars), [], False)
+    assert (len(publishing.reached), publishing.unreached(), publishing.was_in_sync) == (len(bars), [], True)
     assert {bar.device.venue.document().per_tap_cap_minor for bar in bars} == {2000}

@@ -212,6 +212,11 @@ class Host:
         if (deadline := self.node.deadline()) < self._timer.deadline:
             self._timer.deadline = deadline
 
+    def tick_if_due(self) -> None:
+        """Tick the node if its deadline has passed. Polling a barrier may bring the deadline forward."""
+        if trio.current_time() >= self.node.deadline():
+            self.post(events.Tick())
+
     def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
         """Record that a link closed, or broke if `has_failed`. Return True if both ends had accepted it."""
         self.post(events.LinkDown(link))
@@ -386,8 +391,7 @@ class Host:
             with trio.move_on_at(self.node.deadline()) as self._timer:
                 await trio.sleep_forever()
             await self.precedence.yield_to_tap()
-            if trio.current_time() >= self.node.deadline():
-                self.post(events.Tick())
+            self.tick_if_due()
 
 
 def _apply_link_effect(

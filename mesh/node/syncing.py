@@ -1,0 +1,49 @@
+"""Waits for sync barriers with a node's peers, and with named members."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Collection
+
+import trio
+
+from mesh.node.host import IndexHost
+from mesh.replication.barrier import NONCE_BYTES, POLL_S, RETRY_S_MAX, Barrier, NamedBarrier, hash_name
+
+
+async def wait_synced(host: IndexHost, names: Collection[str]) -> None:
+    """See `Node.wait_synced`."""
+    node, nonce = host.node, secrets.token_bytes(NONCE_BYTES)
+    tokens = {nonce + hash_name(name) for name in names if name != host.certificate.name}
+    named = {token: NamedBarrier(node.surveyor, token) for token in tokens}
+    node.barriers.own |= named
+    try:
+        await _pass_barriers(host, named.values())
+    finally:
+        for token in tokens:
+            del node.barriers.own[token]
+    for log_id in list(node.holdback):  # What has arrived must also be readable.
+        while log_id in node.holdback:  # noqa: ASYNC110
+            await trio.sleep(POLL_S)
+
+
+async def _pass_barriers(host: IndexHost, named: Collection[NamedBarrier]) -> None:
+    direct: dict[int, Barrier] = {}
+    retry_at = started_at = trio.current_time()
+    has_enough_peers = False  # At a hub, new peers never stop arriving.
+    while not has_enough_peers or any(barrier.is_connected and not barrier.has_passed for barrier in direct.values()):
+        now = trio.current_time()
+        for link, peer in host.node.links.items():
+            earlier = direct.get(peer.serial)
+            if not (has_enough_peers if earlier is None else earlier.has_passed or earlier.is_connected):
+                direct[peer.serial] = Barrier(host.node.surveyor, link, now)
+        if direct and now >= retry_at:
+            retry_at = now + min(RETRY_S_MAX, max(10 * POLL_S, now - started_at))
+            for member in named:
+                member.retry()
+        for member in named:
+            member.advance(now)
+        passed = [barrier.poll(now) for barrier in direct.values()]
+        has_enough_peers = any(passed) and all(member.has_passed for member in named)
+        host.tick_if_due()
+        await trio.sleep(POLL_S)  # Also after the last poll, whose frames must be sent before the program exits.

@@ -1,0 +1,77 @@
+"""`wait_synced` and the order of one author's entries, with real stores and TLS on loopback."""
+
+import pytest
+import trio
+
+from mesh.core.chain import validate_batch
+from mesh.node import APPLICATION_KINDS, Authority, Cursor, open_node
+from mesh.node.feed import Feed
+from mesh.node.member import host_of
+from mesh.replication.events import BatchImported
+from mesh.replication.frontier import Segment
+from tests.support.deadline import DEADLINE_S
+from tests.support.library import HOST
+
+KIND = APPLICATION_KINDS[0]
+
+
+@pytest.fixture
+def start(tmp_path):
+    authority = Authority.create(tmp_path / "authority", "Test")
+    for name in "abc":
+        authority.enrol(tmp_path / name, name)
+    return lambda name, *peers: open_node(tmp_path / name, host=HOST, peers=[(HOST, peer.port) for peer in peers])
+
+
+async def read(node, cursor=None):
+    return [event async for event in node.read(cursor)]
+
+
+async def write_runs(start, count):
+    """Return the entry of each run, and an event that imports its log."""
+    entries, imports = [], []
+    for _ in range(count):
+        async with start("a") as node:
+            entries.append(await node.append(KIND, b""))
+            host, log_id = host_of(node), entries[-1].log_id
+            batch = validate_batch(log_id, await host.read_entries(log_id, [Segment(0, 0, 1)]))
+            imports.append(BatchImported(host.node.frontier.logs[log_id].genesis, batch))
+    return entries, imports
+
+
+async def test_append_wait_and_exit_syncs_with_a_member_behind_a_hub(start):
+    async with start("b") as hub, start("a", hub) as a:
+        async with start("c", hub) as c:
+            entries = {await node.append(KIND, b"") for node in (a, c)}
+            with trio.fail_after(DEADLINE_S):
+                await c.wait_synced("a", "b", "c")
+            assert (set(await read(c)), c.peers) == (entries, ["b"])
+        assert set(await read(a)) == entries
+
+
+async def test_import_holds_back_later_runs_but_not_for_an_unordered_feed(start):
+    entries, imports = await write_runs(start, 4)
+    async with start("b") as b:
+        host, cursor = host_of(b), Cursor()
+        with host.importing():
+            host.post(imports[3])
+            host.post(imports[1])
+            own = await b.append(KIND, b"")
+            assert await read(b, cursor) == [own]
+            unordered = Feed(host, Cursor(), ordered=False)
+            assert {await unordered.next_event() for _ in range(3)} == {entries[1], entries[3], own}
+            host.post(imports[0])
+        assert await read(b, cursor) == [*entries[:2], entries[3]]
+        host.post(imports[2])
+        assert await read(b, cursor) == [entries[2]]
+
+
+async def test_runs_after_a_lost_log_are_readable_after_wait_synced(start):
+    entries, imports = await write_runs(start, 3)
+    async with start("b") as b:
+        for event in imports[::2]:
+            host_of(b).post(event)
+        async with start("c", b) as c:
+            with trio.fail_after(DEADLINE_S):
+                await c.wait_synced()
+            assert await read(c) == entries[::2]
