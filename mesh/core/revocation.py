@@ -204,6 +204,11 @@ class Revocations:
         """Return the highest statement number for a serial, or 0 if it is not revoked."""
         return max((statement.number for statement in self._in_force.get(serial, {}).values()), default=0)
 
+    def is_resolved(self, serial: int) -> bool:
+        """Return False while a chained cutoff may still extend to further logs, because a genesis is missing."""
+        chained = self._chained.get(serial, {}).values()
+        return all(cutoff.positions.keys() <= self._geneses[serial].keys() for cutoff in chained)
+
     def cuts(self, serial: int, log_id: bytes) -> tuple[Position | None, ...]:
         """Return the log's cutoff under each statement in force, or None for a statement that omits the log."""
         return tuple(

@@ -136,6 +136,8 @@ class Feed:
 
     async def _read_trusted(self, log_id: bytes, first_seq: int) -> list[_Stored]:
         """Return a chain of trusted entries that starts at `first_seq`."""
+        if self._trust.is_revoked(log_id) and self._trust.log_trust(log_id).counted_to is None:
+            return []  # If the cutoff reached it during the read, it would overtake the earlier logs of the chain.
         last_seq = first_seq + _READ_ENTRIES - 1
         segments = [
             Segment(branch.number, max(first_seq, branch.from_seq), min(last_seq, branch.head.seq))

@@ -103,9 +103,10 @@ class _Forwarder:
     def _untrusted_tails(self) -> Iterator[Retraction]:
         """Another forwarder may have sent entries that this one never saw, and may not be there to retract them."""
         trust = self._host.index.trust
+        unresolved = {serial for serial in trust.revocations.serials() if not trust.revocations.is_resolved(serial)}
         for log_id in self._host.index.log_ids:
             genesis = self._host.node.frontier.logs[log_id].genesis
-            if genesis.lane is not APPLICATION_LANE:
+            if genesis.lane is not APPLICATION_LANE or genesis.certificate.serial in unresolved:
                 continue
             from_seq = trust.contested_from(log_id)
             if trust.is_revoked(log_id):

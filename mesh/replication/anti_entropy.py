@@ -42,6 +42,8 @@ QUARANTINE_PAUSE_S: Final = 5.0
 """Minimum interval between comparisons of quarantined logs on a link."""
 QUARANTINE_PAUSE_S_MAX: Final = 600.0
 """While a quota prevents convergence, the interval doubles up to this. New heads are still announced."""
+QUARANTINE_LOGS_PER_S: Final = 500
+"""In a chained mesh, the interval also grows with the number of logs that a comparison lists."""
 CATCH_UP_PAUSE_S: Final = 0.25
 """Polling interval for links that are catching up. They are also polled after every event."""
 LOGS_PER_FRAME: Final = 1024
@@ -130,10 +132,17 @@ class AntiEntropy:
         version, pause_s = self._quarantine_pauses.get(link_id, (admission.version, QUARANTINE_PAUSE_S))
         if version != admission.version or not admission.has_surplus:
             pause_s = QUARANTINE_PAUSE_S
+        if is_chained := link.peer.quota is not None:
+            pause_s = max(pause_s, len(self._frontier.quarantined) / QUARANTINE_LOGS_PER_S)
         if now - link.quarantine_sent_at >= pause_s:
             link.quarantine_sent_at = now
             self._quarantine_pauses[link_id] = admission.version, min(2 * pause_s, QUARANTINE_PAUSE_S_MAX)
-            self._send_frontier(link_id, self._frontier.stored_quarantined(), effects)
+            log_ids = dict.fromkeys(self._frontier.stored_quarantined())
+            if is_chained and log_ids:  # Otherwise a revocation would queue behind thousands of its member's logs.
+                log_ids |= {
+                    log.log_id: None for log in self._frontier.logs.values() if log.genesis.lane is Lane.CONTROL
+                }
+            self._send_frontier(link_id, log_ids, effects)
 
     def send_digest(self, link_id: int, now: float, effects: list[Effect]) -> None:
         digest = self._frontier.main_digest()

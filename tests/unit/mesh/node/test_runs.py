@@ -17,7 +17,7 @@ from mesh.core.lineage import log_number, log_order
 from mesh.core.quota import MIB, Quota
 from mesh.core.revocation import Revocations, RevocationStatement
 from mesh.errors import LocalError
-from mesh.node import APPLICATION_KINDS, Authority, Cursor, Entry, Retraction, open_node
+from mesh.node import APPLICATION_KINDS, Authority, Cursor, Entry, Retraction, Revocation, open_node
 from mesh.node.cutoff import compress_cutoff
 from mesh.node.directories import mark_directory
 from mesh.node.index import APPLICATION_LANE
@@ -242,6 +242,38 @@ async def test_keep_is_exact_or_refused(authority, start, tmp_path):
         for keep in (written[2:8] + written[11:18], written[:1], written):
             await authority.revoke("a", b, keep=keep)
             assert await entries(b) == keep
+
+
+@pytest.mark.usefixtures("short_statements")
+async def test_fresh_peer_gets_the_revocation_and_then_the_kept_runs_in_order(authority, start, tmp_path):
+    async with start("b") as b:
+        deliver(b, sign_runs(tmp_path / "a", 30))
+        keep = (await entries(b))[5:25]
+        await authority.revoke("a", b, keep=keep)
+        async with start("c", b) as c:
+            first, *rest = await receive(c, 21)
+    assert isinstance(first, Revocation) and rest == keep
+
+
+@pytest.mark.usefixtures("short_statements")
+async def test_forwarder_does_not_retract_kept_runs_while_the_chain_arrives(authority, start, tmp_path):
+    runs, sent = list(sign_runs(tmp_path / "a", 21)), []
+
+    async def send(events):
+        if not sent:
+            deliver(c, runs[10:])
+        sent.extend(events)
+        if Retraction("a", runs[20].run.log_id, 1) in sent:
+            scope.cancel()
+
+    async with start("b") as b, start("c") as c:
+        deliver(b, runs[:20])
+        await authority.revoke("a", b)
+        await copy_revocation(tmp_path, c)
+        deliver(c, runs[:10])
+        with trio.fail_after(DEADLINE_S), trio.CancelScope() as scope:
+            await c.forward("server", send)
+    assert sum(isinstance(event, Retraction) and event.from_seq == 1 for event in sent) == 1
 
 
 def test_chained_cutoff_is_exact_for_any_history_and_arrival_order(authority, tmp_path, monkeypatch):
