@@ -8,6 +8,7 @@ thread, which makes reading safe to cancel.
 from __future__ import annotations
 
 import math
+import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -59,6 +60,8 @@ class Feed:
         self._host, self._index, self._cursor = host, host.index, cursor
         self._logs, self._trust = host.node.frontier.logs, host.index.trust
         self._preparing = trio.Lock()
+        self._advancing = threading.Lock()
+        """Keeps the search for retractions from missing an entry that the reader's thread is just taking."""
         self._trust_version = -1
         """The cursor reflects all forks and revocations up to this version."""
         self._trust_changes = deque[Callable[[], Event | None]]()
@@ -86,9 +89,10 @@ class Feed:
         while self._trust_changes:
             if event := self._trust_changes.popleft()():
                 return event
-        while with_entries and self._trust_version == self._trust.distrust_version and (buffer := self._buffer):
-            if event := self._advance(*buffer.pop()):
-                return event
+        with self._advancing:
+            while with_entries and self._trust_version == self._trust.distrust_version and (buffer := self._buffer):
+                if event := self._advance(*buffer.pop()):
+                    return event
         return None
 
     async def next_event(self, *, with_entries: bool = True) -> Event | None:
@@ -178,7 +182,9 @@ class Feed:
 
     async def _find_retractions(self) -> list[Callable[[], Event | None]]:
         retractions: list[Callable[[], Event | None]] = []
-        for log_id, bookmark in self._cursor.bookmarks.copy().items():
+        with self._advancing:
+            bookmarks = self._cursor.bookmarks.copy()
+        for log_id, bookmark in bookmarks.items():
             if log_id not in self._index.log_ids:
                 if bookmark.serial in self._trust.revocations:
                     retractions.append(partial(self._retract, log_id, bookmark, _START))

@@ -1,0 +1,148 @@
+"""A receiver that follows the manual ends up with exactly the trusted entries."""
+
+import pytest
+import trio
+
+from mesh.errors import LocalError
+from mesh.node import Entry, Retraction, forwarding
+from tests.support.deadline import DEADLINE_S
+from tests.support.library_mesh import Mesh, carry
+
+
+@pytest.fixture
+def mesh(tmp_path, monkeypatch):
+    monkeypatch.setattr(forwarding, "_RETRY_S", 0)
+    return Mesh(tmp_path)
+
+
+class Receiver:
+    def __init__(self):
+        self.entries, self.batches = set(), []
+
+    async def send(self, batch):
+        self.batches.append(list(batch))
+        for event in batch:
+            if isinstance(event, Entry):
+                self.entries.add(event)
+            else:
+                self.entries = {entry for entry in self.entries if not event.covers(entry)}
+        batch.clear()
+
+    async def drain(self, node, **options):
+        await node.forward("erp", self.send, follow=False, **options)
+
+    async def take_one_batch_without_confirming(self, node):
+        async def send(batch):
+            await self.send(batch)
+            scope.cancel()
+            await trio.lowlevel.checkpoint()
+
+        with trio.CancelScope() as scope:
+            await node.forward("erp", send)
+
+
+async def write(node, count):
+    return await node.append_many(1000, [b"%d" % number for number in range(count)])
+
+
+async def test_each_name_gets_every_entry_once_in_batches_across_restarts(mesh):
+    receiver, other = Receiver(), Receiver()
+    async with mesh.open("a") as a:
+        first = await write(a, 5)
+        await receiver.drain(a, batch_size=2)
+    async with mesh.open("a") as a:
+        second = await write(a, 1)
+        await receiver.drain(a)
+        await a.forward("../ERP", other.send, follow=False)
+    assert receiver.batches == [first[:2], first[2:4], first[4:], second]
+    assert other.batches == [first + second]
+
+
+async def test_failed_batch_is_repeated_and_shown_in_the_status_until_it_succeeds(mesh):
+    attempts = []
+
+    async def send(batch):
+        attempts.append((batch, "OSError: no route" in repr(a.status())))
+        if len(attempts) < 3:
+            raise OSError("no route")
+
+    async with mesh.open("a") as a:
+        entries = await write(a, 2)
+        with trio.fail_after(DEADLINE_S):
+            await a.forward("erp", send, follow=False)
+        assert attempts == [(entries, False), (entries, True), (entries, True)]
+        assert "no route" not in repr(a.status())
+
+
+async def test_live_entries_are_forwarded_until_the_node_closes(mesh):
+    sender, batches = trio.open_memory_channel(0)
+
+    async def run():
+        with pytest.raises(trio.ClosedResourceError):
+            await a.forward("erp", sender.send)
+
+    with trio.fail_after(DEADLINE_S):
+        async with trio.open_nursery() as nursery, mesh.open("a") as a, mesh.open("b", a) as b:
+            nursery.start_soon(run)
+            for node in (a, b):
+                assert await write(node, 1) == await batches.receive()
+            with pytest.raises(LocalError, match="already forwarding to 'erp'"):
+                await a.forward("erp", sender.send)
+
+
+async def test_forwarding_without_following_ends_although_entries_keep_coming(mesh):
+    async with mesh.open("a") as a:
+        await write(a, 3)
+        with trio.fail_after(DEADLINE_S):
+            await a.forward("erp", lambda batch: write(a, 2), batch_size=1, follow=False)
+        assert len([event async for event in a.read()]) == 9
+
+
+async def test_unconfirmed_entries_and_retractions_are_corrected_when_trust_changes(mesh):
+    receiver = Receiver()
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        entries = await write(b, 3)
+        await carry(b, a)
+        await receiver.take_one_batch_without_confirming(a)
+        await mesh.authority.revoke("b", a, keep=entries[:2])
+        await receiver.drain(a)
+        assert receiver.batches[1:] == [[Retraction("b", entries[0].log_id, 3), *entries[:2]]]
+        await mesh.authority.revoke("b", a, keep=[])
+        await receiver.take_one_batch_without_confirming(a)
+        assert receiver.entries == set()
+        await mesh.authority.revoke("b", a, keep=entries)
+        await receiver.drain(a)
+        assert receiver.entries == set(entries)
+
+
+async def test_entries_that_only_a_stolen_forwarder_sent_are_retracted_by_another_once(mesh):
+    receiver = Receiver()
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        honest = await write(b, 1)
+        await carry(b, a)
+        await write(b, 2)
+        await receiver.drain(b)
+        await mesh.authority.revoke("b", a)
+        await receiver.drain(a)
+        await receiver.drain(a)
+    assert (receiver.entries, len(receiver.batches)) == (set(honest), 2)
+
+
+async def test_damaged_progress_starts_again(mesh, tmp_path, caplog):
+    receiver = Receiver()
+    async with mesh.open("a") as a:
+        entries = await write(a, 2)
+        await receiver.drain(a)
+        (path,) = (tmp_path / "a").glob("forward-*")
+        path.write_bytes(path.read_bytes()[:-1])
+        await receiver.drain(a)
+    assert receiver.batches == [entries, entries] and "forwarded to erp again" in caplog.text
+
+
+async def test_mistakes_in_the_call_are_raised_instead_of_retried(mesh):
+    async with mesh.open("a") as a:
+        await write(a, 1)
+        with pytest.raises(TypeError, match="must be an async function"):
+            await a.forward("erp", len)
+        with pytest.raises(ValueError, match="batch_size must be from 1"):
+            await Receiver().drain(a, batch_size=0)
