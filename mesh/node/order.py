@@ -23,15 +23,17 @@ class UnreadLogs:
         self._unread: set[bytes] = set()
         self._heaps = OrderedDict[int, list[tuple[tuple[int, int, bytes], bytes]]]()
         """By author's serial, in the order of their turns. A heap may still list discarded logs."""
+        self._current_author: int | None = None
 
     def add(self, log_id: bytes) -> None:
-        """Queue a log, and move its author behind the others."""
+        """Queue a log. That ends its author's turn, but an author who is still waiting keeps its place."""
         is_readable = log_id in self._index.log_ids and log_id not in self._held_back
         if is_readable and (genesis := self._logs[log_id].genesis).lane is APPLICATION_LANE:
             if log_id not in self._unread:
                 self._unread.add(log_id)
                 heappush(self._heaps.setdefault(genesis.certificate.serial, []), (log_order(genesis), log_id))
-            self._heaps.move_to_end(genesis.certificate.serial)
+            if genesis.certificate.serial == self._current_author:
+                self._heaps.move_to_end(genesis.certificate.serial)
 
     def discard(self, log_id: bytes) -> None:
         """Note that the feed has read all of a log's trusted entries."""
@@ -46,6 +48,7 @@ class UnreadLogs:
             if not (heap := next(iter(self._heaps.values()))):
                 self._heaps.popitem(last=False)
             elif heap[0][1] in self._unread:
+                self._current_author = next(iter(self._heaps))
                 return heap[0][1]
             else:
                 heappop(heap)

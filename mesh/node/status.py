@@ -19,7 +19,7 @@ class PeerStatus:
 
     Attributes:
         name: The name under which it was enrolled.
-        in_sync: Its latest report, due every two seconds, matches what this node stores. Any write ends that until
+        in_sync: Its latest report, due every 1.5 seconds, matches what this node stores. Any write ends that until
             the next report. The logs of members that are revoked or over their quota are not compared.
     """
 

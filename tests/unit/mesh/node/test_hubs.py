@@ -57,3 +57,22 @@ async def test_members_with_unusual_names_discover_each_other(tmp_path):
         with trio.fail_after(DEADLINE_S):
             for entries in (node.follow() for node in nodes):
                 assert {(await anext(entries)).author for _ in names} == set(names)
+
+
+@pytest.mark.full
+async def test_consumer_that_is_behind_still_hears_the_member_that_writes_most_often(tmp_path):
+    authority = Authority.create(tmp_path / "authority", "Test")
+    for name in ("hub", "a", "b"):
+        authority.enrol(tmp_path / name, name)
+    async with (
+        open_node(tmp_path / "hub", host=HOST) as hub,
+        open_node(tmp_path / "a", host=HOST, peers=[(HOST, hub.port)]) as a,
+        open_node(tmp_path / "b", host=HOST, peers=[(HOST, hub.port)]) as b,
+    ):
+        prompt, slow, authors = hub.follow(), hub.follow(), set()
+        with trio.fail_after(DEADLINE_S):
+            for _ in range(6):
+                for writer in (a, b, hub):
+                    assert await writer.append(1000, b"") == await anext(prompt)
+                authors.add((await anext(slow)).author)
+        assert authors == {"hub", "a", "b"}
