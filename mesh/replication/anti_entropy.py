@@ -42,8 +42,8 @@ QUARANTINE_PAUSE_S: Final = 5.0
 """Minimum interval between comparisons of quarantined logs on a link."""
 QUARANTINE_PAUSE_S_MAX: Final = 600.0
 """While a quota prevents convergence, the interval doubles up to this. New heads are still announced."""
-QUARANTINE_LOGS_PER_S: Final = 500
-"""In a chained mesh, the interval also grows with the number of logs that a comparison lists."""
+SUMMARIES_PER_S: Final = 500
+"""In a chained mesh, large comparisons are repeated at this rate at most, so that they leave time to fetch."""
 CATCH_UP_PAUSE_S: Final = 0.25
 """Polling interval for links that are catching up. They are also polled after every event."""
 LOGS_PER_FRAME: Final = 1024
@@ -133,7 +133,7 @@ class AntiEntropy:
         if version != admission.version or not admission.has_surplus:
             pause_s = QUARANTINE_PAUSE_S
         if is_chained := link.peer.quota is not None:
-            pause_s = max(pause_s, len(self._frontier.quarantined) / QUARANTINE_LOGS_PER_S)
+            pause_s = max(pause_s, len(self._frontier.quarantined) / SUMMARIES_PER_S)
         if now - link.quarantine_sent_at >= pause_s:
             link.quarantine_sent_at = now
             self._quarantine_pauses[link_id] = admission.version, min(2 * pause_s, QUARANTINE_PAUSE_S_MAX)
@@ -225,6 +225,9 @@ class AntiEntropy:
 
     def _respond(self, link_id: int, effects: list[Effect]) -> None:
         response = self._responses.pop(link_id)
+        differing = len(response.log_ids) + len(response.unknown)
+        if differing > LOGS_PER_FRAME and self._links[link_id].peer.quota is not None:
+            self._exchange.postpone(link_id, response.due_at + differing / SUMMARIES_PER_S)
         self._send_frontier(link_id, response.log_ids, effects)
         for start in range(0, len(response.unknown), DIGESTS_PER_FRAME):
             request = messages.SummaryRequest(tuple(response.unknown[start : start + DIGESTS_PER_FRAME]))

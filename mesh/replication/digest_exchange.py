@@ -76,6 +76,10 @@ class DigestExchange:
         if link in self._links:  # Our hello may still be waiting for the peer's.
             self._links[link].slow_until = now + LINK_SILENCE_S_MAX
 
+    def postpone(self, link: int, until: float) -> None:
+        """Count the pause before the next comparison from `until`."""
+        self._links[link].compared_at = until
+
     def on_hello(self, link: int) -> None:
         self._catching_up.add(link)
 

@@ -301,6 +301,7 @@ def test_chained_cutoff_is_exact_for_any_history_and_arrival_order(authority, tm
 @pytest.mark.soak
 @pytest.mark.timeout(0)
 async def test_member_survives_10000_runs(authority, start, tmp_path):
+    """Takes hours, because each opening loads every earlier log."""
     written = []
     for _ in range(10_000):
         async with start("a") as a:
