@@ -33,6 +33,7 @@ class Barrier:
         self._first = self._latest = surveyor.request(link)
         self._version = surveyor.frontier.version
         self._surveyed_at, self._retry_at = now, math.inf
+        self._unsent = math.inf
         self.has_passed = False
 
     @property
@@ -54,8 +55,15 @@ class Barrier:
             # The caller may exit now, while the peer waits for a barrier of its own.
             surveyor.send(self._link, Digest(frontier.main_digest(), frontier.quarantine_digest()))
         elif now >= self._retry_at and self.is_connected:
-            self._latest, self._surveyed_at, self._retry_at = surveyor.request(self._link), now, math.inf
+            self._survey_again(now)
         return self.has_passed
+
+    def _survey_again(self, now: float) -> None:
+        """Skip a turn while the peer is still requesting our logs, because each survey lists all that remain."""
+        unsent = sum(log_id not in self._first.peer.has for log_id in self._first.ours)
+        if not 0 < unsent < self._unsent:
+            self._latest = self._surveyor.request(self._link)
+        self._unsent, self._surveyed_at, self._retry_at = unsent, now, math.inf
 
     def _is_awaited(self, log_id: bytes, head: Position) -> bool:
         log = self._surveyor.frontier.logs.get(log_id)
@@ -145,7 +153,7 @@ class BarrierRelay:
     def on_want(self, link: int, want: Want, now: float) -> None:
         attempt, token = want.target.seq, want.target.id
         if want.log_id == REQUEST and token not in self.own:
-            self._relayed[token] = self._relayed.pop(token, None) or NamedBarrier(self._surveyor, token)
+            self._relayed[token] = self._relayed.pop(token, NamedBarrier(self._surveyor, token))
             self._relayed[token].on_request(link, attempt, now)
             if len(self._relayed) > RELAYED_MAX:
                 self._active.pop(self._relayed.pop(next(iter(self._relayed))).token, None)

@@ -16,12 +16,12 @@ from mesh.core.chain import Genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.core.lineage import log_order
-from mesh.replication.barrier import POLL_S
 from mesh.replication.events import Accepted, Effect
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.peer import PeerState
 from mesh.replication.survey import Survey, Surveyor
 
+_POLL_S: Final = 0.25
 STALL_S: Final = 10.0
 """An offer counts for this long without progress, even after its link has dropped. This outlasts a reconnection."""
 
@@ -67,7 +67,7 @@ class HoldbackQueue:
             while heap and not self._must_wait(self._held[heap[0][1]], now):
                 released.append(heapq.heappop(heap)[1])
                 del self._held[released[-1]]
-        self.due_at = now + POLL_S if self._held else math.inf
+        self.due_at = now + _POLL_S if self._held else math.inf
         return released
 
     def _find_gaps(self, genesis: Genesis) -> list[bytes]:

@@ -96,6 +96,8 @@ class Surveyor:
                 self._finish(queue.pop(0))
                 if queue:
                     self._starting.add(link)
+            case _:
+                pass
 
     @property
     def has_frames(self) -> bool:
