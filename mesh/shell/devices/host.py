@@ -260,6 +260,8 @@ class Host:
                 self._on_link_progress(effect)
             case events.Note():
                 self.on_notice(notices.OperatorNote(self._describe(effect)))
+            case events.LogReleased():
+                pass
 
     def _describe(self, note: events.Note) -> str:
         return note.text

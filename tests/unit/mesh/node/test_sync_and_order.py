@@ -75,3 +75,15 @@ async def test_runs_after_a_lost_log_are_readable_after_wait_synced(start):
             with trio.fail_after(DEADLINE_S):
                 await c.wait_synced()
             assert await read(c) == entries[::2]
+
+
+async def test_new_member_gets_the_kept_runs_of_a_revoked_author_in_order(start, tmp_path):
+    entries, imports = await write_runs(start, 4)
+    async with start("b") as b:
+        for event in imports:
+            host_of(b).post(event)
+        await Authority(tmp_path / "authority").revoke("a", b, keep=entries[:3])
+        async with start("c", b) as c:
+            with trio.fail_after(DEADLINE_S):
+                await c.wait_synced("b")
+            assert (await read(c))[1:] == entries[:3]

@@ -4,12 +4,16 @@ from itertools import combinations, pairwise
 
 import pytest
 
+from mesh.core.chain import parse_genesis
 from mesh.core.entry import Position
+from mesh.core.kinds import APPLICATION_KINDS
 from mesh.replication import barrier as barriers
 from mesh.replication.barrier import NONCE_BYTES, Barrier, NamedBarrier, hash_name
+from mesh.replication.events import BatchImported
 from mesh.replication.messages import Want
+from tests.support.factory import LogWriter
 from tests.support.replication.lockstep import Lockstep
-from tests.support.replication.network import Puppet
+from tests.support.replication.network import Puppet, runs_of
 
 
 @pytest.fixture
@@ -119,3 +123,15 @@ def test_relayed_requests_are_bounded(world, monkeypatch):
     for number in range(10):
         peer.say(Want(barriers.REQUEST, Position(1, bytes([number]) * 32), ()))
     assert len(hub.node.barriers._relayed) == len(hub.node.barriers._active) == 3
+
+
+@pytest.mark.parametrize("lengths", [(1, 1), (1, 3), (3, 1)])
+def test_fork_does_not_block_a_barrier(world, lengths):
+    author, *hosts = world.members("author", "a", "b")
+    for index, host in enumerate(hosts):
+        log = LogWriter(author.device)
+        for _ in range(lengths[index]):
+            log.append(APPLICATION_KINDS[0], bytes([index]))
+        host.post(BatchImported(parse_genesis(log.entries[0], world.venue.root), runs_of(log)[0]))
+    assert world.until(start(world, world.link(*hosts)))
+    assert log.log_id in hosts[0].node.untrusted_from
