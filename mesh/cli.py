@@ -13,8 +13,6 @@ from typing import Any, Final
 
 import click
 
-from mesh.advice import use_advice
-from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.commands.help import COMMANDS_BY_ROLE, with_examples
 from mesh.commands.output import exit_on_error
 from mesh.errors import LocalError
@@ -76,7 +74,7 @@ class LazyGroup(click.Group):
         """Run the subcommand, turning tapmesh errors into exit codes and redacting secrets from usage errors."""
         addresses = [argument for argument in ctx.args if "://" in argument]
         try:
-            with exit_on_error(), use_advice(PAYMENT_ADVICE):
+            with exit_on_error():
                 return super().invoke(ctx)
         except click.UsageError as error:
             # Click quotes arguments that it does not expect, such as a database address without its option.

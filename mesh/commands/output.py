@@ -18,6 +18,8 @@ from typing import Final, NoReturn
 
 import click
 
+from mesh.advice import use_advice
+from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.core.text import LINE_CHARS
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
 from mesh.shell.system.interrupts import repeat_lost_interrupts
@@ -43,9 +45,9 @@ def exit_code(error: TapmeshError) -> int:
 
 @contextmanager
 def exit_on_error() -> Iterator[None]:
-    """Print any `TapmeshError` from the block, even inside an exception group, and exit with its code."""
+    """Run the block with the payment advice. Print any `TapmeshError`, even in a group, and exit with its code."""
     try:
-        with repeat_lost_interrupts():
+        with repeat_lost_interrupts(), use_advice(PAYMENT_ADVICE):
             yield
     except TapmeshError as error:
         _print_and_exit(error)
