@@ -52,9 +52,9 @@ class Script:
 
 
 @contextmanager
-def run_script(directory, *arguments, env=None):
+def run_script(directory, *arguments, env=None, stderr=subprocess.STDOUT):
     command = [sys.executable, *map(str, arguments)]
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": stderr}
     with subprocess.Popen(command, cwd=directory, env=env, text=True, **pipes) as process:
         watchdog = threading.Timer(2 * DEADLINE_S, process.kill)
         watchdog.start()

@@ -1,4 +1,4 @@
-"""The ticket gates of docs/LIBRARY.md work as printed, in three processes, and members find each other by mDNS."""
+"""The gates of docs/library/cursors.md work as printed, in three processes, and members find each other."""
 
 import os
 import sqlite3
@@ -58,7 +58,7 @@ async def fork_at(directory, port, ticket, gate):
 
 @pytest.mark.proves("C25")
 def test_gates_converge_through_a_partition_a_restart_a_fork_and_a_revocation(tmp_path):
-    save_programs("docs/LIBRARY.md", tmp_path)
+    save_programs("docs/library/cursors.md", tmp_path)
     with run_script(tmp_path, "enrol.py") as enrol:
         assert enrol.process.wait() == 0
     north_port, south_port, west_port = free_tcp_ports(3)

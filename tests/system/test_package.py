@@ -7,12 +7,14 @@ import subprocess
 import sys
 import venv
 import zipfile
+from contextlib import ExitStack
 
 import pytest
 
+from tests.support.couriers.browser import open_phone
 from tests.support.library import PAYMENT_MODULES, run_script, save_programs
+from tests.support.noticeboard import play_noticeboard
 from tests.support.paths import TREE
-from tests.support.processes.programs import free_tcp_ports
 from tools.version import source_version
 
 pytestmark = pytest.mark.full
@@ -72,24 +74,36 @@ def test_wheel_has_every_file_of_the_packages(built):
         assert {name for name in wheel.namelist() if name.startswith(PACKAGES)} == files
 
 
-def test_readme_example_replicates_from_the_wheel_without_payment_modules(built, tmp_path):
+@pytest.fixture
+def run_from_wheel(built, tmp_path):
+    """Start programs with the installed wheel, and check afterwards that none of them loaded a payment module."""
     (installed,) = (built / "prefix").glob("**/*-packages")
-    environment = os.environ | {"PYTHONPATH": str(installed), "PYTHONPROFILEIMPORTTIME": "1"}
-    save_programs("README.md", tmp_path)
-    with run_script(tmp_path, "-c", "import mesh; print(mesh.__path__[0])", env=environment) as location:
-        location.expect(str(installed / "mesh"))
-    output_of(sys.executable, "chat.py", "enrol", "alice", "bob", cwd=tmp_path)
-    first, second = free_tcp_ports(2)
-    with (
-        run_script(tmp_path, "chat.py", "alice", first, second, env=environment) as alice,
-        run_script(tmp_path, "chat.py", "bob", second, first, env=environment) as bob,
-    ):
-        for chat in (alice, bob):
-            chat.expect("alice: Hello from alice")
-            chat.expect("bob: Hello from bob")
-    imported = {line.split()[-1] for line in alice.lines + bob.lines if line.startswith("import time:")}
-    assert "mesh.shell.net.network" in imported
+    environment, scripts = os.environ | {"PYTHONPATH": str(installed), "PYTHONPROFILEIMPORTTIME": "1"}, []
+    with ExitStack() as stack:
+
+        def run(*arguments):
+            errors = stack.enter_context((tmp_path / f"{len(scripts)}.stderr").open("w"))
+            scripts.append(stack.enter_context(run_script(tmp_path, *arguments, env=environment, stderr=errors)))
+            return scripts[-1]
+
+        run("-c", "import mesh; print(mesh.__path__[0])").expect(str(installed / "mesh"))
+        yield run
+    logged = "".join(path.read_text() for path in tmp_path.glob("*.stderr"))
+    imported = set(re.findall(r"^import time:.* (\S+)$", logged, re.MULTILINE))
+    assert "mesh.node.folder" in imported
     assert [name for name in imported if f"{name}.".startswith(tuple(f"{one}." for one in PAYMENT_MODULES))] == []
+
+
+def test_readme_example_replicates(run_from_wheel, tmp_path):
+    save_programs("README.md", tmp_path)
+    run_from_wheel("notes.py").expect("bob sees {'alice': 'was here', 'bob': 'was here'}")
+
+
+def test_noticeboard_converges_by_folder_and_phone_and_is_archived_once(run_from_wheel, tmp_path, require_program):
+    save_programs("docs/LIBRARY.md", tmp_path)
+    assert len((tmp_path / "board.py").read_text().splitlines()) < 60
+    with open_phone(require_program("chromium"), tmp_path / "profile") as phone:
+        play_noticeboard(run_from_wheel, phone, tmp_path)
 
 
 def test_type_checker_reads_the_annotations_in_the_wheel(built, tmp_path):
@@ -99,6 +113,8 @@ def test_type_checker_reads_the_annotations_in_the_wheel(built, tmp_path):
     program = "import gateway, reader; from mesh.node import open_node; reveal_type(open_node)"
     mypy = (sys.executable, "-m", "mypy", "--strict", "--python-executable=venv/bin/python")
     assert 'Revealed type is "def (' in output_of(*mypy, "-c", program, cwd=tmp_path)
+    save_programs("docs/LIBRARY.md", tmp_path)
+    assert "no issues found in 3" in output_of(*mypy, "enrol.py", "board.py", "server.py", cwd=tmp_path)
 
 
 def test_package_installs_every_deployment_file(built):
