@@ -47,7 +47,8 @@ class _MemberEndpoints(Endpoints):
     summary_bytes_max = 4 * 1024 * 1024  # Each run adds a log. This is room for 70,000.
 
     def __init__(self, host: IndexHost) -> None:
-        super().__init__(host, MemberPolicy(host), load_page(__package__), {})
+        self._host, self._policy = host, MemberPolicy(host)
+        super().__init__(host, self._policy, load_page(__package__), {})
         self._zone = _zone_of(host.certificate.serial)
 
     def _describe_device(self) -> dict[str, Json]:
@@ -55,6 +56,10 @@ class _MemberEndpoints(Endpoints):
         return super()._describe_device() | {"zone": self._zone, "revoked": revoked, "can_seal": self._keys.can_encrypt}
 
     async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
+        if problem := self._policy.keys.problem:
+            self._host.errors.report("phones", problem)
+        else:
+            self._host.errors.clear("phones")
         logs = await self.chunks.snapshot()
         state = DeviceState(logs, self._zone, self._keys.can_encrypt, has_rotated=False, keeps_order=True)
         _, transfers = await self._plan_transfers(state, request)

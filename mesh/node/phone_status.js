@@ -44,7 +44,7 @@ function recipients() {
 
 function currentStatus() {
   if (here && failure) return failureStatus();
-  if (here && !visit.isSynced) return syncStatus();
+  if (here && (!visit.isSynced || transfers.length)) return syncStatus();
   const waiting = recipients(), next = waiting.find(({ place }) => place !== here?.place);
   const goTo = (place, say) => ({ light: "amber", word: _("GO TO {place}", { place }), say });
   if (next) return goTo(next.place, _("This phone has updates that {place} lacked at your last visit. Open this page there.", next));
@@ -61,10 +61,12 @@ function currentStatus() {
   return { light: "green", word: _("Delivered"), say: _("Every member in the list has these entries. You can clear this page's data, or carry it on to others.") };
 }
 
-const describeRejection = ({ bar }, { message }) => sentences(_("{place} could not read the entries of {author}.", { place: here.place, author: bar }), details(message));
+const isRevokedHere = () => here?.revoked.includes(here.zone);
+const describeRejection = ({ bar }, { message }) => isRevokedHere() ? ""
+  : sentences(_("{place} could not read the entries of {author}.", { place: here.place, author: bar }), details(message));
 
 const notes = () => [
-  here?.revoked.includes(here.zone) ? _("{place} is no longer a member.", here) : here && !here.can_seal && _("{place} has no encryption key for couriers yet.", here),
+  isRevokedHere() ? _("{place} is no longer a member.", here) : here && !here.can_seal && _("{place} has no encryption key for couriers yet.", here),
   hasStorage ? storageWarning() : _("This browser cannot save data. Keep this page open, or use a normal tab instead of a private one."),
 ];
 

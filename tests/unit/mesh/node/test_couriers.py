@@ -93,6 +93,7 @@ async def test_browser_carries_both_ways_until_every_member_has_everything(autho
         await a.append(KIND, b"secret")
         assert (await visit(browser, a, c, b))[::2] == ["GO TO hut", "Delivered"]
         assert b"secret" in await bodies(b, "camp") and b"secret" not in await bodies(c, "camp")
+        assert "revoked" in c.status().errors["phones"]
 
 
 @pytest.mark.full
