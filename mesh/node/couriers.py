@@ -60,7 +60,8 @@ class _MemberEndpoints(Endpoints):
             self._host.errors.report("phones", problem)
         else:
             self._host.errors.clear("phones")
-        logs = await self.chunks.snapshot()
+        snapshot, held_back = await self.chunks.snapshot(), self._host.node.holdback
+        logs = {log_id: log for log_id, log in snapshot.items() if log_id not in held_back}
         state = DeviceState(logs, self._zone, self._keys.can_encrypt, has_rotated=False, keeps_order=True)
         _, transfers = await self._plan_transfers(state, request)
         return transfers
@@ -70,7 +71,7 @@ def _zone_of(serial: int) -> str:
     return f"{serial:x}"[-ZONE_CHARS_MAX:]
 
 
-async def serve_couriers(host: IndexHost, address: str, port: int) -> str:
+async def serve_couriers(host: IndexHost, address: object, port: int) -> str:
     """Serve the page until the node closes, and return its URL."""
     if not isinstance(address, str) or port not in _PORTS or not is_allowed_host(str(Endpoint(address, port))):
         raise ValueError(f"{(address, port)!r} is not an IP address with a port from 0 to {_PORTS[-1]}")

@@ -115,10 +115,11 @@ async def test_browser_with_little_room_uploads_oldest_first_and_returns_for_the
 
 
 @pytest.mark.full
-async def test_full_phone_drops_nothing_undelivered_and_leaves_no_hole(serving, monkeypatch):
+async def test_full_phone_drops_nothing_undelivered_and_leaves_no_hole(authority, serving, monkeypatch):
     written, _ = [await write_runs(serving, directory, 8) for directory in "ab"]
     limit_chunks(monkeypatch, 6)
     async with serving("a") as a, serving("b") as b:
+        await authority.revoke(LONG_NAME, b)
         phone, counts = Phone(), []
         for node, author in [(a, "hut"), (b, "camp")] * 4:
             plan = await phone.exchange(node.place)
