@@ -62,8 +62,8 @@ async def write_runs(serving, directory, count):
 
 
 def limit_chunks(monkeypatch, count):
-    for module in (capacity, load):
-        monkeypatch.setattr(module, "PARCELS_PER_PHONE_MAX", count)
+    monkeypatch.setattr(capacity, "PARCELS_PER_PHONE_MAX", count)
+    monkeypatch.setattr(load, "PARCELS_PER_PHONE_MAX", count + 1)  # A load stays below its limit.
 
 
 async def visit(browser, *nodes):
@@ -99,7 +99,7 @@ async def test_browser_carries_both_ways_until_every_member_has_everything(autho
 @pytest.mark.full
 async def test_browser_with_little_room_uploads_oldest_first_and_returns_for_the_rest(serving, browser, monkeypatch):
     written = await write_runs(serving, "a", 10)
-    limit_chunks(monkeypatch, 9)
+    limit_chunks(monkeypatch, 8)
     async with serving("a") as a, serving("b") as b, trio.open_nursery() as nursery:
 
         async def follow():
