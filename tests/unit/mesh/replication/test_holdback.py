@@ -70,3 +70,16 @@ def test_busy_peer_that_offers_and_never_serves(world):
     _, world.writers[author] = logs = world.write_logs(author, 1, after=[old])
     assert not world.until(lambda: deliverable(follower, logs), STALL_ROUNDS // 2)
     assert world.until(lambda: deliverable(follower, logs) == logs[1:], STALL_ROUNDS)
+
+
+def test_relay_whose_download_pauses_does_not_pass_the_gap_on(world):
+    author, relay, follower = world.members("author", "relay", "follower")
+    logs = world.write_logs(author, 10)
+    world.link(relay, follower)
+    end = world.link(author, relay)
+    logs = world.write_logs(author, 1, after=logs)
+    assert world.until(lambda: logs[-1].log_id in relay.node.holdback)
+    world.unlink(end)
+    assert not world.until(lambda: count_in_order(follower, logs) == len(logs), STALL_ROUNDS // 2)
+    world.link(author, relay)
+    assert world.until(lambda: count_in_order(follower, logs) == len(logs))
