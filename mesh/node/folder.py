@@ -56,28 +56,27 @@ class Folders:
     """The state that one node keeps between exchanges. They run one at a time."""
 
     def __init__(self, host: IndexHost) -> None:
-        self.keyring, self.chunks, self.lock = MemberKeyring(host), ChunkIndex(), trio.Lock()
+        self._host, self._lock = host, trio.Lock()
+        self.keyring, self.chunks = MemberKeyring(host), ChunkIndex()
         self.cache_of = lru_cache(_FOLDERS_CACHED_MAX)(lambda path: _Cache())
         self.is_durable = True
 
-
-async def exchange(host: IndexHost, path: Path) -> ExchangeResult:
-    host.folders = host.folders or Folders(host)
-    source = f"folder {path}"
-    try:
-        async with host.folders.lock:
-            result = await _Exchange(host, host.folders, path).run()
-    except OSError as error:
-        host.errors.report(source, cause := error.strerror or str(error))
-        raise LocalError(
-            f"cannot finish the exchange with {path}: {cause}. Entries that were imported are kept; try again when "
-            "the folder is available, is writable and has room"
-        ) from error
-    if result.problems:
-        host.errors.report(source, result.problems[-1])
-    else:
-        host.errors.clear(source)
-    return result
+    async def exchange(self, path: Path) -> ExchangeResult:
+        host, source = self._host, f"folder {path}"
+        try:
+            async with self._lock:
+                result = await _Exchange(host, self, path).run()
+        except OSError as error:
+            host.errors.report(source, cause := error.strerror or str(error))
+            raise LocalError(
+                f"cannot finish the exchange with {path}: {cause}. Entries that were imported are kept; try again when "
+                "the folder is available, is writable and has room"
+            ) from error
+        if result.problems:
+            host.errors.report(source, result.problems[-1])
+        else:
+            host.errors.clear(source)
+        return result
 
 
 class _Exchange:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -26,9 +26,6 @@ from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.storage.device_files import DeviceFiles
 from mesh.shell.storage.own_logs import AppendResult, LogWriter
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-
-if TYPE_CHECKING:
-    from mesh.node.folder import Folders
 
 KEY_KINDS: Final = frozenset({Kind.GENESIS, Kind.REVOCATION, Kind.KEY_GRANT})
 """The control entries that even a revoked member may read."""
@@ -57,7 +54,6 @@ class IndexHost(Host):
         self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
         self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
         self.errors, self.confirmations = LastErrors(), Confirmations(self)
-        self.folders: Folders | None = None
         self._is_writing_proofs = False
         self.followers = trio.lowlevel.ParkingLot()
         self.node.keep_author_order()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from os import PathLike
 from pathlib import Path
-from typing import Final, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple
 
 import trio
 
@@ -24,6 +24,9 @@ from mesh.node.status import Status, read_status
 from mesh.node.syncing import wait_synced
 from mesh.node.untrusted import UntrustedEntries
 
+if TYPE_CHECKING:
+    from mesh.node.folder import Folders
+
 _POLL_S: Final = 0.1
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -39,6 +42,7 @@ class Node:
         self._host, self._port = host, port
         self._merger = MapMerger(host)
         self._maps: dict[str, Map] = {}
+        self._folders: Folders | None = None
         self._forwarding: set[str] = set()
         host.index.on_change = host.followers.unpark_all
 
@@ -177,9 +181,10 @@ class Node:
             LocalError: The folder is missing, full or read-only, or this member lacks the key (see
                 `Authority.share_keys`). Whatever was imported or exported is kept, as it is after a cancellation.
         """
-        from mesh.node.folder import exchange  # noqa: PLC0415
+        from mesh.node.folder import Folders  # noqa: PLC0415
 
-        return await run_and_merge(self, exchange, self._host, Path.cwd() / folder)
+        self._folders = self._folders or Folders(self._open_host())
+        return await run_and_merge(self, self._folders.exchange, Path.cwd() / folder)
 
     async def serve_couriers(self, *, host: str, port: int) -> str:
         """Serve the page with which phones carry encrypted entries between members, until the node closes.

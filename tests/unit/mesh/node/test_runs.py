@@ -299,13 +299,17 @@ def test_chained_cutoff_is_exact_for_any_history_and_arrival_order(authority, tm
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(0)
 async def test_member_survives_10000_runs(authority, start, tmp_path):
-    """Takes hours, because each opening loads every earlier log."""
+    """The first 10,000 are logs of one process: opening it for each would take hours."""
     written = []
-    for _ in range(10_000):
+    async with start("a") as a:
+        for _ in range(10_000):
+            written.append(await a.append(KIND, b"21.5"))
+            await host_of(a).with_pen(lambda writer: writer.finish(APPLICATION_LANE))
+    for _ in range(10):
         async with start("a") as a:
             written.append(await a.append(KIND, b"21.5"))
+    assert len({entry.log_id for entry in written}) == len(written)
     assert sum(path.stat().st_size for path in (tmp_path / "a").rglob("*")) < 5000 * len(written)
     async with start("a") as a, start("b", a) as b:
         await receive(b, len(written))
