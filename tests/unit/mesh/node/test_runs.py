@@ -300,15 +300,13 @@ def test_chained_cutoff_is_exact_for_any_history_and_arrival_order(authority, tm
 
 @pytest.mark.soak
 async def test_member_survives_10000_runs(authority, start, tmp_path):
-    """The first 10,000 are logs of one process: opening it for each would take hours."""
+    """Each opening writes 500 logs: opening the node for every log would take hours."""
     written = []
-    async with start("a") as a:
-        for _ in range(10_000):
-            written.append(await a.append(KIND, b"21.5"))
-            await host_of(a).with_pen(lambda writer: writer.finish(APPLICATION_LANE))
-    for _ in range(10):
+    for _ in range(20):
         async with start("a") as a:
-            written.append(await a.append(KIND, b"21.5"))
+            for _ in range(500):
+                written.append(await a.append(KIND, b"21.5"))
+                await host_of(a).with_pen(lambda writer: writer.finish(APPLICATION_LANE))
     assert len({entry.log_id for entry in written}) == len(written)
     assert sum(path.stat().st_size for path in (tmp_path / "a").rglob("*")) < 5000 * len(written)
     async with start("a") as a, start("b", a) as b:
