@@ -118,8 +118,6 @@ class Kind(IntEnum):
     """A manager's statement that a revoked device is back in safe hands, or its withdrawal; control lane."""
     ADJUSTED_STATEMENT = 62
     """A TRADER_STATEMENT whose totals include managers' corrections; control lane."""
-    KEY_GRANT = 64
-    """A library authority's signed distribution of a secret for folders and phones; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)
@@ -128,6 +126,8 @@ MAP_KIND: Final = APPLICATION_KINDS.start - 1
 """A write to one of their replicated maps."""
 LIBRARY_KINDS: Final = range(MAP_KIND, APPLICATION_KINDS.stop)
 """The kinds that they read."""
+KEY_GRANT_KIND: Final = 998
+"""Their authority's signed distribution of a secret for folders and phones; control lane."""
 
 
 class Lane(IntEnum):

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from mesh.core.chain import KnownHead
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import KEY_GRANT_KIND, Kind, Lane
 from mesh.core.lineage import Lineage
 from mesh.core.tables import Tables
 from mesh.device.own_logs import EntryDraft
@@ -27,7 +27,7 @@ from mesh.shell.storage.device_files import DeviceFiles
 from mesh.shell.storage.own_logs import AppendResult, LogWriter
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
-KEY_KINDS: Final = frozenset({Kind.GENESIS, Kind.REVOCATION, Kind.KEY_GRANT})
+KEY_KINDS: Final = frozenset({Kind.GENESIS, Kind.REVOCATION, KEY_GRANT_KIND})
 """The control entries that even a revoked member may read."""
 _ZONE: Final = "mesh"
 
@@ -57,6 +57,7 @@ class IndexHost(Host):
         self._is_writing_proofs = False
         self.followers = trio.lowlevel.ParkingLot()
         self.node.keep_author_order()
+        self.node.survey_quarantined_logs()
 
     @contextmanager
     def importing(self) -> Iterator[None]:

@@ -8,7 +8,7 @@ from itertools import takewhile
 from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import KEY_GRANT_KIND, Lane
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.replication.trust import TrustView
@@ -22,13 +22,13 @@ APPLICATION_LANE: Final = Lane.MONEY
 class LogIndex:
     """An implementation of `mesh.ports.Application`. `version` counts its changes."""
 
-    replayed_kinds: frozenset[int] = frozenset({Kind.KEY_GRANT})
+    replayed_kinds: frozenset[int] = frozenset({KEY_GRANT_KIND})
 
     def __init__(self, tables: Tables) -> None:
         self.tables, self.changing = tables, threading.Lock()
         self.trust = TrustView(tables)
         self.grants: list[tuple[int, bytes]] = []
-        """The author's serial and the unverified body of each KEY_GRANT entry."""
+        """The author's serial and the unverified body of each key grant."""
         self.version = 0
         self.on_change: Callable[[], object] = lambda: None
         self._changed_at: dict[bytes, int] = {}
@@ -52,7 +52,7 @@ class LogIndex:
 
     def fold_control(self, batch: EntryBatch, genesis: Genesis) -> None:
         """Collect the grants. The node itself replays fork proofs and revocations."""
-        self.grants += [(genesis.certificate.serial, body) for *_, kind, body in batch.fields if kind == Kind.KEY_GRANT]
+        self.grants += [(genesis.certificate.serial, body) for *_, kind, body in batch.fields if kind == KEY_GRANT_KIND]
 
     def contest(self, log_id: bytes, genesis: Genesis, from_seq: int) -> None:
         self.open_log(log_id, genesis)

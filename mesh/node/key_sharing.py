@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import KEY_GRANT_KIND, Kind, Lane
 from mesh.core.revocation import Revocations, RevocationStatement
 from mesh.device.chunks import split_to_limits
 from mesh.device.own_logs import EntryDraft
@@ -60,7 +60,7 @@ async def publish_keys(host: IndexHost, registry: Registry, *new: RevocationStat
 
 def _missing_entries(
     registry: Registry, revoked: Revocations, authors: Iterable[DeviceCertificate], published: Iterable[bytes]
-) -> Iterator[tuple[Kind, bytes]]:
+) -> Iterator[tuple[int, bytes]]:
     """Yield the grants that unrevoked members lack. A revocation follows its first grants, so nobody awaits a key."""
     members = {member.serial: member for member in (*registry.issued(), *authors) if member.serial not in revoked}
     granted: defaultdict[int, set[int]] = defaultdict(set)
@@ -68,6 +68,6 @@ def _missing_entries(
         granted[subject].update(sealed.boxes)
     for subject in (MEMBERSHIP, *revoked.serials()):
         lacking = [members[serial] for serial in members.keys() - granted[subject]]
-        yield from ((Kind.KEY_GRANT, body) for body in sign_grants(registry.key, subject, lacking, os.urandom))
+        yield from ((KEY_GRANT_KIND, body) for body in sign_grants(registry.key, subject, lacking, os.urandom))
         if not granted[subject]:
             yield from ((Kind.REVOCATION, statement.body) for statement in revoked.holding(subject))

@@ -50,7 +50,8 @@ class Barrier:
         surveyor, frontier = self._surveyor, self._surveyor.frontier
         if any(self._is_awaited(log_id, head) for log_id, head in reversed(self._first.theirs.items())):
             return False
-        if all(self._is_delivered(log_id) for log_id in self._first.ours if must_deliver(log_id)):
+        lacks_kept = any(not self._latest.is_done or log_id in self._latest.kept for log_id in self._first.kept)
+        if not lacks_kept and all(self._is_delivered(log_id) for log_id in self._first.ours if must_deliver(log_id)):
             self.has_passed = True
             # The caller may exit now, while the peer waits for a barrier of its own.
             surveyor.send(self._link, Digest(frontier.main_digest(), frontier.quarantine_digest()))

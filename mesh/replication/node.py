@@ -51,7 +51,7 @@ from mesh.replication.plumtree import Plumtree
 from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
 from mesh.replication.progress import LinkSnapshot, NodeStatus, PeerOffer, ProgressTracker
 from mesh.replication.session import Session
-from mesh.replication.survey import Surveyor
+from mesh.replication.survey import PING, Surveyor
 
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""
@@ -286,6 +286,10 @@ class Node:
         """Transfer each author's oldest log first, and hold back logs that overtake their predecessors."""
         self._anti_entropy.oldest_first = True
 
+    def survey_quarantined_logs(self) -> None:
+        """Make barriers wait for the trusted entries of revoked authors and of forked logs too."""
+        self.surveyor.trusted_height = self._ingester.trusted_height
+
     def own_replicas(self) -> list[OwnLogReplicas]:
         """Return the replication state of this device's own logs, at a cost that does not depend on other logs."""
         return list(self._durability.own_logs(self.revocations))
@@ -445,6 +449,9 @@ class Node:
         self._anti_entropy.on_hello(link_id, hello.digest, hello.quarantine_digest, now, effects)
 
     def _on_want(self, link_id: int, link: PeerState, want: messages.Want, now: float, effects: list[Effect]) -> None:
+        if want.log_id == PING.log_id:
+            effects += self.surveyor.answer_ping(link_id, want)
+            return
         if want.log_id in {REQUEST, REPLY}:
             self.barriers.on_want(link_id, want, now)
             return

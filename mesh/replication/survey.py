@@ -6,22 +6,26 @@ its messages, each followed by a *ping*: a `Want` for a log that cannot exist. F
 
 1. `Buckets` yields the buckets that differ.
 2. `BucketLogs` for those yields the peer's heads that differ, and the digests of ours that it does not recognise.
+
+Buckets omit quarantined logs, although a revoked author's may have trusted entries. If those matter, the first ping
+carries the quarantine digest. Where it differs, both ends summarise these logs. Earlier releases ignore it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position
 from mesh.limits import BUCKETS_COUNT
 from mesh.replication import messages
-from mesh.replication.anti_entropy import list_buckets
+from mesh.replication.anti_entropy import frontier_parts, list_buckets
 from mesh.replication.events import Send
 from mesh.replication.frontier import Frontier
 from mesh.replication.peer import PeerState
 
-_PING: Final = messages.Want(bytes(LOG_ID_BYTES), Position(0, NO_PREV), ())
+PING: Final = messages.Want(bytes(LOG_ID_BYTES), Position(0, NO_PREV), ())
+_QUARANTINE_DIFFERS: Final = messages.Missing(PING.log_id, Position(1, NO_PREV))
 
 
 class Survey:
@@ -33,6 +37,8 @@ class Survey:
         """The peer's heads that may not be stored here."""
         self.ours: dict[bytes, int] = {}
         """The heights of our logs that the peer lacks, or stores differently."""
+        self.kept: dict[bytes, int] = {}
+        """The heights of the trusted parts of our quarantined logs that the peer lacks."""
         self.buckets: set[int] = set()
         self.listed: dict[bytes, tuple[bytes, int]] | None = None
         """The id and height of each log that was listed in the second step, by digest."""
@@ -45,6 +51,8 @@ class Surveyor:
         self, frontier: Frontier, links: Mapping[int, PeerState], would_store: Callable[[bytes, Position], bool]
     ) -> None:
         self.frontier, self.links, self.would_store = frontier, links, would_store
+        self.trusted_height: Callable[[bytes], int] | None = None
+        """If set, surveys cover quarantined logs. It returns the seq up to which every peer accepts such a log."""
         self._outgoing: list[Send] = []
         self._starting: set[int] = set()
         self._queues: dict[int, list[Survey]] = {}
@@ -77,6 +85,11 @@ class Surveyor:
         if (queue := self._queues.get(link)) is None:
             return
         peer, logs = self.links[link], self.frontier.logs
+        if queue and message == _QUARANTINE_DIFFERS and self.trusted_height is not None:
+            self.send(link, *self._quarantine_summaries())
+            for log_id in self.frontier.stored_quarantined():
+                if (height := self.trusted_height(log_id)) > peer.confirmed.get(log_id, 0):
+                    queue[0].kept[log_id] = height
         match message, queue:
             case messages.FrontierPart(summaries), _:
                 peer.confirmed |= {s.log_id: max(s.heads).seq for s in summaries if s.heads and s.log_id in logs}
@@ -90,14 +103,28 @@ class Surveyor:
                 survey.buckets |= buckets
             case messages.SummaryRequest(digests), [survey, *_] if survey.listed:
                 survey.ours.update(survey.listed[digest] for digest in digests if digest in survey.listed)
-            case messages.Missing(_PING.log_id), [survey, *_] if survey.buckets and survey.listed is None:
+            case messages.Missing(PING.log_id), [survey, *_] if survey.buckets and survey.listed is None:
                 self._list_logs(link, survey)
-            case messages.Missing(_PING.log_id), [_, *_]:
+            case messages.Missing(PING.log_id), [_, *_]:
                 self._finish(queue.pop(0))
                 if queue:
                     self._starting.add(link)
             case _:
                 pass
+
+    def answer_ping(self, link: int, ping: messages.Want) -> list[Send]:
+        frames: list[messages.Message] = [messages.Missing(ping.log_id, ping.target)]
+        if self.trusted_height is not None and ping not in (PING, self._first_ping()):
+            frames = [*self._quarantine_summaries(), _QUARANTINE_DIFFERS]
+        return [Send(link, messages.encode_message(frame)) for frame in frames]
+
+    def _first_ping(self) -> messages.Want:
+        if self.trusted_height is None:
+            return PING
+        return messages.Want(PING.log_id, Position(0, self.frontier.quarantine_digest().ljust(len(NO_PREV), b"\0")), ())
+
+    def _quarantine_summaries(self) -> Iterator[messages.FrontierPart]:
+        return frontier_parts(self.frontier, self.frontier.stored_quarantined(), oldest_first=True)
 
     @property
     def has_frames(self) -> bool:
@@ -105,7 +132,7 @@ class Surveyor:
 
     def take_frames(self) -> list[Send]:
         for link in sorted(self._starting):
-            self.send(link, messages.Buckets(tuple(self.frontier.bucket_digests())), _PING)
+            self.send(link, messages.Buckets(tuple(self.frontier.bucket_digests())), self._first_ping())
         frames, self._outgoing, self._starting = self._outgoing, [], set()
         return [frame for frame in frames if frame.link in self.links]
 
@@ -116,7 +143,7 @@ class Surveyor:
             for index in buckets
             for digest, log_id in self.frontier.bucket_logs(index).items()
         }
-        self.send(link, *list_buckets(self.frontier, buckets), _PING)
+        self.send(link, *list_buckets(self.frontier, buckets), PING)
 
     def _finish(self, survey: Survey) -> None:
         heads, holds = survey.peer.has.items(), self.frontier.holds

@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing, suppress
 import pytest
 import trio
 
-from mesh.core.kinds import LIBRARY_KINDS, Lane
+from mesh.core.kinds import Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.node import Authority, Entry, open_node
 from mesh.node.index import CHECKPOINT_FORMAT
@@ -30,7 +30,7 @@ def has_checkpoint(directory):
 
 async def fill_up_to_a_checkpoint(directory, port):
     """Write entries that no application sees, which is quicker than scanning as many tickets."""
-    drafts = [EntryDraft(Lane.MONEY, LIBRARY_KINDS[0] - 1, b"")] * 100
+    drafts = [EntryDraft(Lane.MONEY, 900, b"")] * 100
     with trio.fail_after(DEADLINE_S):
         async with open_node(directory / "office", host=HOST, peers=[(HOST, port)]) as office:
             for _ in range(SYSTEM_RUNTIME.checkpoint_entries // len(drafts)):

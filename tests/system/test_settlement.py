@@ -197,7 +197,7 @@ async def test_both_ends_reject_a_device_of_another_venue(world: World) -> None:
     with world.service() as service:
         address = service.until("ready")["address"]
         async with connected(world, "stranger", address) as client:
-            with pytest.raises(HandshakeRefused, match="certificate is not trusted"):
+            with pytest.raises(HandshakeRefused, match="not issued by this venue"):
                 await client.heads()
         service.until("note")
         gullible = client_context(stranger)

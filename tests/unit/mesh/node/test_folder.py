@@ -9,7 +9,7 @@ import pytest
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import KEY_GRANT_KIND, Lane
 from mesh.errors import LocalError
 from mesh.node import Authority, Entry, ExchangeResult, Fork, Revocation, folder, open_node
 from mesh.node.folder_files import FolderFiles
@@ -244,7 +244,7 @@ async def test_member_cannot_plant_a_key(start, stick):
     async with start("alice") as a, start("bob") as b:
         (grant,) = sign_grants(Ed25519PrivateKey.generate(), MEMBERSHIP, [host_of(b).certificate], os.urandom)
         for body in (grant, b"malformed"):
-            await host_of(a).append(Lane.CONTROL, Kind.KEY_GRANT, body)
+            await host_of(a).append(Lane.CONTROL, KEY_GRANT_KIND, body)
         await b.append(KIND, b"")
         assert await carry(stick, a, b, a) == ExchangeResult(1, 0, ())
 

@@ -12,7 +12,7 @@ import trio.testing
 
 import mesh.node
 from mesh import limits
-from mesh.core.kinds import Kind
+from mesh.core.kinds import KEY_GRANT_KIND, Kind
 from mesh.errors import LocalError, StorageError
 from mesh.node import APPLICATION_KINDS, Authority, Cursor, Entry, Fork, Retraction, Revocation, member, open_node
 from mesh.node.index import LogIndex
@@ -59,7 +59,7 @@ def serial(tmp_path, name):
 
 def test_every_public_name_is_documented_and_no_payment_kind_is_in_the_reserved_range():
     assert all(getattr(mesh.node, name).__doc__ for name in mesh.node.__all__)
-    assert max(Kind) < APPLICATION_KINDS[0] and APPLICATION_KINDS[-1] == limits.ENTRY_KIND_MAX
+    assert max(Kind) < KEY_GRANT_KIND < APPLICATION_KINDS[0] and APPLICATION_KINDS[-1] == limits.ENTRY_KIND_MAX
 
 
 async def test_stored_and_live_entries_reach_a_node_two_hops_away(start):

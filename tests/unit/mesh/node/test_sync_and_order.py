@@ -87,3 +87,21 @@ async def test_new_member_gets_the_kept_runs_of_a_revoked_author_in_order(start,
             with trio.fail_after(DEADLINE_S):
                 await c.wait_synced("b")
             assert (await read(c))[1:] == entries[:3]
+
+
+@pytest.mark.parametrize("waiter", ["b", "c"])
+async def test_wait_covers_the_kept_entries_of_a_revoked_member(start, tmp_path, waiter):
+    entries, imports = await write_runs(start, 3)
+    async with start("b") as b, start("c", b) as c:
+        with trio.fail_after(DEADLINE_S):
+            await Authority(tmp_path / "authority").revoke("a", b, keep=entries[:2])
+            await c.wait_synced()
+            for node in (b, c):  # Only the wait itself may transfer them.
+                for peer in host_of(node).node.surveyor.links.values():
+                    peer.quarantine_sent_at = float("inf")
+            for event in imports:
+                host_of(b).post(event)
+            for peer in host_of(b).node.surveyor.links.values():
+                peer.announcements.clear()
+            await {"b": b, "c": c}[waiter].wait_synced()
+        assert (await read(c))[1:] == entries[:2]
