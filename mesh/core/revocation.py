@@ -166,6 +166,8 @@ class Revocations:
         """By serial and log id."""
         self._chained: dict[int, dict[bytes, _Cutoff]] = {}
         """The chained statements in force, by serial and encoding."""
+        self.corrected: set[int] = set()
+        """The serials about which more than one statement was seen."""
         for statement in statements:
             self.add(statement)
 
@@ -178,6 +180,8 @@ class Revocations:
     def add(self, statement: RevocationStatement) -> bool:
         """Merge a verified statement. Return True if that changes the statements in force."""
         serial, number = statement.serial, self.number(statement.serial)
+        if number and statement.body not in self._in_force[serial]:
+            self.corrected.add(serial)
         if statement.number < number or statement.body in self._in_force.get(serial, ()):
             return False
         if statement.number > number:

@@ -132,6 +132,9 @@ class ChunkIndex:
         """Stop requesting a chunk, even if the node chose not to keep its entries."""
         _remember(self._received, name, None)
 
+    def forget_received(self) -> None:
+        self._received.clear()
+
     def was_received(self, name: ChunkName) -> bool:
         return name in self._received
 

@@ -32,6 +32,7 @@ class ChunkSource:
         self._device, self._policy = device, policy
         self.index = ChunkIndex(policy.amount_at_risk)
         self._one_plan = trio.CapacityLimiter(1)
+        self._admission_version = device.node.admission_version
 
     async def snapshot(self) -> Snapshot:
         """Return a snapshot of all logs. Its entries are committed to the stores."""
@@ -49,6 +50,9 @@ class ChunkSource:
         return await trio.to_thread.run_sync(lambda: Frontiers(logs).summary(bytes_max), limiter=self._one_plan)
 
     async def plan(self, state: DeviceState, phone: Inventory) -> VisitPlan:
+        if self._admission_version != self._device.node.admission_version:  # A new cutoff may keep what was refused.
+            self._admission_version = self._device.node.admission_version
+            self.index.forget_received()
         return await self._in_background(lambda stores: plan_visit(state, phone, self.index, stores))
 
     async def is_stored(self, name: ChunkName) -> bool:

@@ -141,8 +141,8 @@ async function markAll(chunks, changesOf) {
 }
 const mark = (name, changes) => markAll(carried.has(name) ? [carried.get(name)] : [], () => changes);
 
-async function storeSummary({ place, zone, sells, revoked = [] }, text) {
-  const summary = { id: randomHex(16), place, zone, sells, text, taken: Date.now() };
+async function storeSummary({ place, zone, sells, full, revoked = [] }, text) {
+  const summary = { id: randomHex(16), place, zone, sells, full, text, taken: Date.now() };
   summaries = [summary, ...summaries.filter((other) => other.place !== place)];
   const surplus = summaries.filter((one, at) => at > SUMMARIES_MAX || revoked.includes(one.zone));
   summaries = summaries.filter((one) => !surplus.includes(one));

@@ -52,8 +52,13 @@ class _MemberEndpoints(Endpoints):
         self._zone = _zone_of(host.certificate.serial)
 
     def _describe_device(self) -> dict[str, Json]:
-        revoked = [_zone_of(serial) for serial in self._device.node.revocations.serials()]
-        return super()._describe_device() | {"zone": self._zone, "revoked": revoked, "can_seal": self._keys.can_encrypt}
+        node = self._device.node
+        return super()._describe_device() | {
+            "zone": self._zone,
+            "can_seal": self._keys.can_encrypt,
+            "revoked": [_zone_of(serial) for serial in node.revocations.serials()],
+            "full": [log_id.hex() for log_id in node.frontier.stored_quarantined() if node.is_full(log_id)],
+        }
 
     async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
         if problem := self._policy.keys.problem:

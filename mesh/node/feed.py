@@ -101,6 +101,11 @@ class Feed:
             pass
         return event
 
+    def restart_log(self, log_id: bytes) -> None:
+        """Deliver a log's trusted entries again."""
+        if log_id in self._cursor.bookmarks:
+            self._rewind(log_id, _START)
+
     def _advance(self, entry: Entry, prev: bytes) -> Entry | Retraction | None:
         position = self._position(entry.log_id)
         if entry.seq != position.seq + 1:  # Another iterator has moved the cursor.

@@ -94,12 +94,20 @@ class _Exchange:
                 await self._import(await self._in_thread(self._files.scan))
             if not await self._needs_rescan():
                 break
-        problems = [f"{file.path}: {problem}" for file, problem in self._problems.items()]
         if self._host.is_revoked:
-            problems.append(f"{self._keyring.problem}, so it exports nothing")
-        else:
-            await self._export()
+            return ExchangeResult(self._imported, 0, (f"{self._keyring.problem}, so it exports nothing",))
+        present = await self._in_thread(lambda: [file for file in self._problems if os.path.lexists(file.path)])
+        problems = [f"{file.path}: {self._problems[file]}" for file in present if not self._is_surplus(file)]
+        if not self._keyring.can_encrypt and not self._host.usage(Lane.CONTROL).logs:
+            await self._host.open_lane(Lane.CONTROL)  # Its genesis shows an authority whom it has forgotten.
+        await self._export()
         return ExchangeResult(self._imported, self._exported, tuple(problems))
+
+    def _is_surplus(self, file: ChunkFile) -> bool:
+        """Return True if a file was refused because the node has enough of a revoked member's untrusted entries."""
+        log_id, host = file.name.log_id, self._host
+        is_revoked = host.index.trust.author(log_id) in host.node.revocations
+        return file in self._cache.refused and is_revoked and host.node.is_full(log_id)
 
     async def _needs_rescan(self) -> bool:
         """Return True if a refused file may be admitted now, or another node has merged a file since the scan."""

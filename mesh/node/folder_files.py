@@ -94,5 +94,8 @@ def remove_files(paths: Iterable[str | Path]) -> None:
 
 def _ensure_directory(path: Path) -> None:
     if not path.is_dir():
-        path.mkdir(exist_ok=True)
+        try:
+            path.mkdir(exist_ok=True)
+        except FileExistsError:
+            raise OSError(f"{path} is not a directory") from None
         sync_directory(path.parent)

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import inspect
 import random
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
 import trio
 
+from mesh.errors import LocalError
 from mesh.node.backlog import Backlog
+from mesh.node.corrections import find_corrections, is_undecided
 from mesh.node.events import Entry, Retraction
 from mesh.node.feed import Feed
 from mesh.node.host import IndexHost
-from mesh.node.index import APPLICATION_LANE
 from mesh.node.outbox import Outbox, load_outbox
 from mesh.redaction import redact
 
@@ -79,37 +80,44 @@ class _Forwarder:
                 await self._fill()
                 if not is_saved or outbox.pending != before:
                     await trio.to_thread.run_sync(outbox.save)
+            if self._host.is_revoked:
+                name = self._host.certificate.name
+                raise LocalError(
+                    f"{name} was revoked, so it no longer knows what is trusted; forward from another member"
+                )
             if outbox.pending or not self._follows:
                 return
             is_saved = True
-            if not await self._feed.prepare():
+            if not await self._feed.prepare() and self._trust_version == self._host.index.trust.version:
                 await self._host.followers.park()
 
     async def _fill(self) -> None:
         """Add entries while there is room, and every retraction, so that no untrusted entry is sent."""
-        outbox, feed, trust = self._outbox, self._feed, self._host.index.trust
+        outbox = self._outbox
         while True:
             has_room = len(outbox.entries) < self._batch_size and not (self._backlog and self._backlog.is_read())
-            if (event := await feed.next_event(with_entries=has_room)) is None:
-                break
-            if isinstance(event, Entry | Retraction):
-                outbox.add(event)
-        if self._trust_version != trust.version:
-            self._trust_version = trust.version
-            for retraction in self._untrusted_tails():
-                if outbox.retracted_from.get(retraction.log_id) != retraction.from_seq:
-                    outbox.add(retraction)
+            match event := await self._feed.next_event(with_entries=has_room):
+                case Entry():
+                    outbox.entries.append(event)
+                case Retraction(_, log_id, from_seq):
+                    outbox.drop_entries(log_id, from_seq)
+                    if not is_undecided(self._host, log_id):  # Otherwise, the receiver would lose trusted entries.
+                        outbox.retract(event)
+                case None if self._trust_version != self._host.index.trust.version:
+                    self._make_corrections()
+                case None:
+                    return
+                case _:
+                    pass
 
-    def _untrusted_tails(self) -> Iterator[Retraction]:
-        """Another forwarder may have sent entries that this one never saw, and may not be there to retract them."""
-        trust = self._host.index.trust
-        unresolved = {serial for serial in trust.revocations.serials() if not trust.revocations.is_resolved(serial)}
-        for log_id in self._host.index.log_ids:
-            genesis = self._host.node.frontier.logs[log_id].genesis
-            if genesis.lane is not APPLICATION_LANE or genesis.certificate.serial in unresolved:
-                continue
-            from_seq = trust.contested_from(log_id)
-            if trust.is_revoked(log_id):
-                from_seq = min((cut.seq if cut else 0 for cut in trust.log_trust(log_id).cuts), default=0) + 1
-            if from_seq is not None:
-                yield Retraction(genesis.certificate.name, log_id, max(1, from_seq))
+    def _make_corrections(self) -> None:
+        host, outbox = self._host, self._outbox
+        self._trust_version = host.index.trust.version
+        for log_id, correction in find_corrections(host).items():
+            if outbox.corrections.get(log_id) != correction:
+                outbox.corrections[log_id] = correction
+                author = host.node.frontier.logs[log_id].genesis.certificate.name
+                outbox.retract(Retraction(author, log_id, correction.from_seq))
+                if correction.resend_under:
+                    outbox.drop_entries(log_id, 1)
+                    self._feed.restart_log(log_id)

@@ -156,7 +156,7 @@ class Node:
             follow: If False, return once the entries that this node has now are sent.
 
         Raises:
-            LocalError: This node is already forwarding to `name`.
+            LocalError: This node is already forwarding to `name`, or its member is revoked.
             StorageError: The progress cannot be saved.
         """
         check_name(name, "a destination's name")
@@ -183,6 +183,8 @@ class Node:
         """
         from mesh.node.folder import Folders  # noqa: PLC0415
 
+        if not folder:
+            raise ValueError("the folder's path is empty")
         self._folders = self._folders or Folders(self._open_host())
         return await run_and_merge(self, self._folders.exchange, Path.cwd() / folder)
 

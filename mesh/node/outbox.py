@@ -2,7 +2,7 @@
 
 A batch is saved before it is sent. So whatever may have arrived is behind the cursor, and is retracted if necessary::
 
-    file = SHA-256 of the rest || [1, cursor, [retraction, ...], [entry, ...], {log id: seq retracted from}]
+    file = SHA-256 of the rest || [1, cursor, [retraction, ...], [entry, ...], {log id: correction}]
 """
 
 from __future__ import annotations
@@ -10,12 +10,14 @@ from __future__ import annotations
 import os
 from dataclasses import astuple, dataclass, field
 from hashlib import sha256
+from itertools import starmap
 from pathlib import Path
 from typing import Final
 
 import cbor2
 
 from mesh.errors import StorageError
+from mesh.node.corrections import Correction
 from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Retraction
 from mesh.node.last_errors import LOGGER
@@ -29,32 +31,32 @@ _DIGEST_BYTES: Final = 32
 class Outbox:
     path: Path
     cursor: Cursor = field(default_factory=Cursor)
-    retractions: list[Retraction] = field(default_factory=list)
+    retractions: dict[bytes, Retraction] = field(default_factory=dict)
+    """By log."""
     entries: list[Entry] = field(default_factory=list)
-    retracted_from: dict[bytes, int] = field(default_factory=dict)
-    """For each log, where its latest retraction began."""
+    corrections: dict[bytes, Correction] = field(default_factory=dict)
+    """The latest that was made to each log."""
 
     @property
     def pending(self) -> list[Entry | Retraction]:
-        return [*self.retractions, *self.entries]
+        return [*self.retractions.values(), *self.entries]
 
-    def add(self, event: Entry | Retraction) -> None:
-        """Queue an event. A retraction takes the place of the pending entries that it covers."""
-        if isinstance(event, Retraction):
-            self.entries = [entry for entry in self.entries if not event.covers(entry)]
-            self.retractions.append(event)
-            self.retracted_from[event.log_id] = event.from_seq
-        else:
-            self.entries.append(event)
+    def drop_entries(self, log_id: bytes, from_seq: int) -> None:
+        self.entries = [entry for entry in self.entries if entry.log_id != log_id or entry.seq < from_seq]
+
+    def retract(self, retraction: Retraction) -> None:
+        """Queue a retraction, unless a pending one covers more."""
+        if retraction.from_seq <= self.retractions.get(retraction.log_id, retraction).from_seq:
+            self.retractions[retraction.log_id] = retraction
 
     def remove(self, count: int) -> None:
         """Drop the first of the `pending` events."""
         del self.entries[: max(0, count - len(self.retractions))]
-        del self.retractions[:count]
+        self.retractions = dict(list(self.retractions.items())[count:])
 
     def save(self) -> None:
-        retractions, entries = list(map(astuple, self.retractions)), list(map(astuple, self.entries))
-        data = cbor2.dumps([_VERSION, bytes(self.cursor), retractions, entries, self.retracted_from])
+        retractions, entries = list(map(astuple, self.retractions.values())), list(map(astuple, self.entries))
+        data = cbor2.dumps([_VERSION, bytes(self.cursor), retractions, entries, self.corrections])
         partial = self.path.with_suffix(".partial")
         try:
             with partial.open("wb") as file:
@@ -78,9 +80,14 @@ def load_outbox(directory: Path, name: str) -> Outbox:
         raise StorageError(f"{path} cannot be read: {error.strerror}") from error
     digest, data = saved[:_DIGEST_BYTES], saved[_DIGEST_BYTES:]
     match cbor2.loads(data) if sha256(data).digest() == digest else None:
-        case [version, cursor, retractions, entries, retracted_from] if version == _VERSION:
-            pending = [Retraction(*fields) for fields in retractions], [Entry(*fields) for fields in entries]
-            return Outbox(path, Cursor(cursor), *pending, retracted_from)
+        case [version, cursor, retractions, entries, corrections] if version == _VERSION:
+            return Outbox(
+                path,
+                Cursor(cursor),
+                {retraction.log_id: retraction for retraction in starmap(Retraction, retractions)},
+                list(starmap(Entry, entries)),
+                {log_id: Correction(*fields) for log_id, fields in corrections.items()},
+            )
         case _:
             LOGGER.warning("%s is damaged, so everything is forwarded to %s again", path, name)
             return Outbox(path)

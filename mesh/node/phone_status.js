@@ -16,8 +16,9 @@ function rangesOf(member) {
   return parsedSummaries.get(member);
 }
 
-// Returns the number of entries in a range from the first one that the member lacks.
+// Returns the number of entries in a range from the first one that the member lacks and would accept.
 function countMissing(member, { log, first, last }) {
+  if (member.full.includes(log)) return 0;
   const next = (rangesOf(member).get(log) ?? []).reduce((seq, stored) => stored.first <= seq ? Math.max(seq, stored.last + 1) : seq, first);
   return Math.max(0, last + 1 - next);
 }

@@ -25,7 +25,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, split_batch, validate_batch
-from mesh.core.entry import LOG_ID_BYTES, Position, entry_id, verify_signature
+from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, verify_signature
 from mesh.core.kinds import Role
 from mesh.core.quota import Quotas
 from mesh.core.revocation import Revocations, parse_revocation
@@ -244,6 +244,16 @@ class Node:
         """Return False if a quota or a quarantine makes it pointless to fetch a log up to `head`."""
         is_overflow = self._ingester.overflows(log_id, head.seq) and not self._ingester.is_below_cutoff(log_id)
         return not (is_overflow or self._admission.would_refuse(log_id, head))
+
+    def is_full(self, log_id: bytes) -> bool:
+        """Return True if a quota or a quarantine refuses further entries of a stored log."""
+        height = max((head.seq for head in self.frontier.logs[log_id].heads()), default=-1)
+        return not self.would_store(log_id, Position(height + 1, NO_PREV))
+
+    @property
+    def admission_version(self) -> int:
+        """Rises whenever entries that were refused may be accepted."""
+        return self._admission.version
 
     @property
     def backlog_monitor(self) -> BacklogMonitor:

@@ -17,6 +17,7 @@ from tests.support.browser.layout import wrong
 from tests.support.couriers.browser import open_phone
 from tests.support.couriers.site import Phone, Place
 from tests.support.library import HOST, forge
+from tests.support.library_mesh import carry
 from tests.support.network.http_clients import ask
 
 KIND = APPLICATION_KINDS[0]
@@ -180,3 +181,14 @@ def test_page_is_served_under_asyncio_until_the_node_closes(serving):
         socket.create_server((HOST, a.place.port)).close()
 
     asyncio.run(main())
+
+
+@pytest.mark.full
+async def test_refused_untrusted_entries_are_not_awaited_until_a_revocation_keeps_them(authority, serving, browser):
+    async with serving("a") as a, serving("b") as b, serving("c") as c:
+        entries = await c.append_many(KIND, [bytes(30_000)] * 60)
+        await carry(c, a)
+        for kept in ([], entries):
+            await authority.revoke(LONG_NAME, a, keep=kept)
+            assert (await visit(browser, a, b))[-1] == "Delivered"
+            assert len(await bodies(b, LONG_NAME)) == len(kept)

@@ -228,7 +228,7 @@ async def test_member_enrolled_after_a_revocation_relays_it_on_its_first_trip(au
         assert (await bodies(b), await bodies(c)) == ([b"new"], [])
 
 
-async def test_node_that_knows_a_revocation_without_its_key_exports_nothing(authority, start, stick):
+async def test_node_that_knows_a_revocation_without_its_key_exports_no_entries(authority, start, stick):
     async with start("alice") as a, start("bob") as b:
         await authority.revoke("carol", a)
         revocations = host_of(a).node.revocations
@@ -236,7 +236,8 @@ async def test_node_that_knows_a_revocation_without_its_key_exports_nothing(auth
         await b.append(KIND, b"")
         with pytest.raises(LocalError, match="lacks the current encryption key"):
             await b.exchange(stick)
-        assert not files(stick)
+        (genesis,) = files(stick)  # Of an empty control log, which identifies the member.
+        assert genesis.name.startswith("0-") and ".0.0." in genesis.name
         assert (await carry(stick, a, b, a)).imported == 1
 
 

@@ -1,11 +1,14 @@
 """A receiver that follows the manual ends up with exactly the trusted entries."""
 
+import shutil
+
 import pytest
 import trio
 
 from mesh.errors import LocalError
 from mesh.node import Entry, Retraction, forwarding
 from tests.support.deadline import DEADLINE_S
+from tests.support.library import forge
 from tests.support.library_mesh import Mesh, carry
 
 
@@ -146,3 +149,65 @@ async def test_mistakes_in_the_call_are_raised_instead_of_retried(mesh):
             await a.forward("erp", len)
         with pytest.raises(ValueError, match="batch_size must be from 1"):
             await Receiver().drain(a, batch_size=0)
+
+
+async def test_lagging_forwarder_leaves_the_entries_that_a_revocation_keeps(mesh):
+    receiver = Receiver()
+    async with mesh.open("a") as a, mesh.open("b") as lagging, mesh.open("c") as c:
+        entries = []
+        for node in (lagging, a):
+            entries += await write(c, 1)
+            await carry(c, node)
+            await receiver.drain(node)
+        await mesh.authority.revoke("c", a)
+        for choose in (lambda batches: [one for one in batches if one.genesis.certificate.name == "a"], list):
+            await carry(a, lagging, choose)
+            await receiver.drain(lagging)
+            assert receiver.entries == set(entries)
+
+
+async def test_branch_that_was_sent_is_replaced_by_the_one_that_a_revocation_keeps(mesh, tmp_path):
+    receiver = Receiver()
+    async with mesh.open("a") as a, mesh.open("b") as b, mesh.open("c") as c:
+        entries = await write(c, 1)
+        await carry(c, b)
+        entries += await write(c, 2)
+        await forge(b, tmp_path / "c", entries[0], b"forged")
+        await carry(b, a, lambda batches: [batches[0], batches[2]])  # The genesis and the forged entry.
+        await receiver.drain(a)
+        assert [entry.body for entry in receiver.entries] == [b"forged"]
+        await mesh.authority.revoke("c", a, keep=entries)
+        await receiver.drain(a)
+        await carry(c, a)
+        await receiver.drain(a)
+    assert receiver.entries == set(entries)
+
+
+async def test_restored_forwarder_undoes_a_retraction_that_it_has_forgotten(mesh, tmp_path):
+    receiver = Receiver()
+
+    async def sync_and_forward(directory):
+        async with mesh.open(directory) as b:
+            await carry(a, b)
+            await receiver.drain(b)
+
+    async with mesh.open("a") as a, mesh.open("c") as c:
+        entries = await write(c, 2)
+        await carry(c, a)
+        await sync_and_forward("b")
+        shutil.copytree(tmp_path / "b", tmp_path / "backup")
+        for directory, kept in (("b", []), ("backup", entries)):
+            await mesh.authority.revoke("c", a, keep=kept)
+            await sync_and_forward(directory)
+            assert receiver.entries == set(kept)
+        receiver.batches.clear()
+        await sync_and_forward("backup")
+        assert receiver.batches == []
+
+
+async def test_revoked_member_stops_forwarding(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await mesh.authority.revoke("b", a)
+        await carry(a, b)
+        with pytest.raises(LocalError, match="b was revoked"):
+            await Receiver().drain(b)
