@@ -97,8 +97,9 @@ class Appender:
                 usage.size_bytes += sum(sizes)
                 admitted.append(request)
             else:
-                used = f"{usage.size_bytes:,} bytes in {len(usage.used_logs)} logs"
-                request.finish(LocalError(f"{name} has too little quota left, after {used}; enrol a new member"))
+                needs = f"{sum(sizes):,} bytes, after {usage.size_bytes:,} of {usage.quota.size_bytes:,}"
+                problem = f"{name} has too little quota left for {needs}"
+                request.finish(LocalError(f"{problem}; write less, or enrol a new member"))
         return admitted
 
     async def _commit(self, requests: Sequence[_Request]) -> None:

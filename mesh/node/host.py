@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
@@ -55,6 +56,8 @@ class IndexHost(Host):
         self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
         self.errors, self.confirmations = LastErrors(), Confirmations(self)
         self._is_writing_proofs = False
+        self.linger_until = -math.inf
+        """Peers may need the node until about this time, in order to finish their own waits."""
         self.followers = trio.lowlevel.ParkingLot()
         self.node.keep_author_order()
         self.node.survey_quarantined_logs()

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple
-
-import trio
+from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
 
 from mesh.core.kinds import APPLICATION_KINDS
 from mesh.errors import LocalError
@@ -21,13 +19,12 @@ from mesh.node.map_writes import check_name
 from mesh.node.maps import Map
 from mesh.node.reading import Events
 from mesh.node.status import Status, read_status
-from mesh.node.syncing import wait_synced
+from mesh.node.syncing import wait_replicated, wait_synced
 from mesh.node.untrusted import UntrustedEntries
 
 if TYPE_CHECKING:
     from mesh.node.folder import Folders
 
-_POLL_S: Final = 0.1
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
 
@@ -214,35 +211,21 @@ class Node:
         One peer is enough. It confirms about every two seconds. Without a peer this waits forever, so set a timeout.
         Forked logs are not awaited.
         """
-        await self._host.calls.run(self._wait_replicated)
-
-    async def _wait_replicated(self) -> None:
-        node = self._host.node
-        heads = {log.log_id: log.head_seq for log in node.own_replicas()}
-        await self._wait_until(
-            lambda: all(
-                log.kept_by_one >= heads.get(log.log_id, -1) or log.log_id in node.untrusted_from
-                for log in node.own_replicas()
-            )
-        )
+        await self._host.calls.run(wait_replicated, self._host)
 
     async def wait_synced(self, *names: str) -> None:
         """Wait until this node and each connected peer have exchanged the entries that they had at the call.
 
         Further writes do not prolong the wait. A peer that disconnects is no longer awaited, unless it is named.
-        Without a peer this waits forever, so set a timeout.
+        Entries beyond their author's quota are not awaited. Without a peer this waits forever, so set a timeout.
 
         Args:
             names: Members to sync with too, directly or through others. They must be running. Without names, the first
                 peer that connects may be the only one.
         """
+        for name in names:
+            check_name(name, "each name")
         await run_and_merge(self, wait_synced, self._host, names)
-
-    async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        """Poll, because the state machine has no effect for a confirmation."""
-        await trio.lowlevel.checkpoint()
-        while not condition():  # noqa: ASYNC110
-            await trio.sleep(_POLL_S)
 
     def _open_host(self) -> IndexHost:
         self._host.calls.require_open()

@@ -18,6 +18,7 @@ from mesh.node.index import CHECKPOINT_FORMAT
 from mesh.node.key_sharing import import_handed_over
 from mesh.node.last_errors import LOGGER
 from mesh.node.member import Node
+from mesh.node.syncing import linger
 from mesh.shell.devices.host import open_host
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
@@ -101,6 +102,8 @@ async def _open_on_trio(path: Path, settings: NetworkSettings, make_calls: MakeC
                 nursery.start_soon(running.appender.run)
                 network = Network(running, settings, partial(LOGGER.warning, "%s"), errors=running.errors)
                 yield Node(running, await nursery.start(network.run))
+                await running.calls.close()
+                await linger(running)
             except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
                 failure = error  # Raised below, where no nursery wraps it in a group.
             finally:

@@ -1,14 +1,44 @@
-"""Waits for sync barriers with a node's peers, and with named members."""
+"""Waits for a node's peers, and lets them finish their own waits before it closes."""
 
 from __future__ import annotations
 
+import math
 import secrets
 from collections.abc import Collection
+from typing import Final
 
 import trio
 
 from mesh.node.host import IndexHost
 from mesh.replication.barrier import NONCE_BYTES, POLL_S, RETRY_S_MAX, Barrier, NamedBarrier, hash_name
+
+_CONFIRMATION_POLL_S: Final = 0.1
+_LINGER_S_MAX: Final = 2.0
+
+
+async def wait_replicated(host: IndexHost) -> None:
+    """See `Node.wait_replicated`. It polls, because the state machine has no effect for a confirmation."""
+    node = host.node
+    heads = {log.log_id: log.head_seq for log in node.own_replicas()}
+    await trio.lowlevel.checkpoint()
+    while any(  # noqa: ASYNC110
+        log.kept_by_one < heads.get(log.log_id, -1) and log.log_id not in node.untrusted_from
+        for log in node.own_replicas()
+    ):
+        await trio.sleep(_CONFIRMATION_POLL_S)
+    host.linger_until = max(host.linger_until, trio.current_time())
+
+
+async def linger(host: IndexHost) -> None:
+    """Delay a close that follows a wait. Peers that run the same program are probably about to finish theirs."""
+    with trio.move_on_at(host.linger_until + _LINGER_S_MAX):
+        while host.node.links and (  # noqa: ASYNC110
+            trio.current_time() < host.linger_until or host.node.barriers.due_at < math.inf
+        ):
+            await trio.sleep(POLL_S)
+        if host.node.links:
+            await host.make_durable(hurry=True)
+            await trio.sleep(POLL_S)  # Sends the confirmations.
 
 
 async def wait_synced(host: IndexHost, names: Collection[str]) -> None:
@@ -17,11 +47,14 @@ async def wait_synced(host: IndexHost, names: Collection[str]) -> None:
     tokens = {nonce + hash_name(name) for name in names if name != host.certificate.name}
     named = {token: NamedBarrier(node.surveyor, token) for token in tokens}
     node.barriers.own |= named
+    started_at = trio.current_time()
     try:
         await _pass_barriers(host, named.values())
     finally:
         for token in tokens:
             del node.barriers.own[token]
+    now = trio.current_time()
+    host.linger_until = now + min(now - started_at, _LINGER_S_MAX)
     for log_id in list(node.holdback):  # What has arrived must also be readable.
         while log_id in node.holdback:  # noqa: ASYNC110
             await trio.sleep(POLL_S)

@@ -16,7 +16,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.log_flags import is_acknowledgement_log
-from mesh.limits import BATCH_ENTRIES_MAX, DIALS_MAX
+from mesh.limits import BATCH_ENTRIES_MAX, DIALS_MAX, HANDSHAKE_S_MAX
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
 from mesh.replication.barrier import POLL_S, Barrier
 from mesh.replication.priority import Priority, priority_of
@@ -32,6 +32,8 @@ _NEXT_S: Final = 3.0
 """Timeout for each further device."""
 _DIRECT_S: Final = 5.0
 """Timeout for a device whose address is known."""
+_SLOW_LINK_S: Final = 60.0
+"""Timeout for a device that is connected."""
 _BACKLOG_S: Final = 2.0
 """After this long, a device that is far behind confirms as soon as it has the manager's logs and the control logs."""
 _STALL_S: Final = 4 * QUARANTINE_PAUSE_S
@@ -151,25 +153,35 @@ class PublishingRound:
         await self._collect(_DIRECT_S, _DIRECT_S, is_done=lambda: all(self._is_current(peer.node) for peer in batch))
 
     async def _collect(self, first_s: float, next_s: float, *, is_done: Callable[[], bool]) -> None:
-        """Record confirmations until `is_done`, or until no further device confirms and no download is under way."""
+        """Record confirmations until `is_done`, or until no device is about to confirm and no download is under way."""
         confirmed: set[str] = set()
-        deadline = trio.current_time() + first_s
+        progress_at = trio.current_time()
+        deadline = progress_at + first_s
         while not is_done() or self._device.node.pending_logs:
             stored = self._device.entries_held
             with trio.move_on_at(deadline) as waiting:
                 node = await self._next_confirmation()
             if waiting.cancelled_caught:
                 is_downloading = self._device.node.pending_logs or self._device.node.status(deadline).coming.entries
-                if self._device.entries_held == stored or not is_downloading:
+                if self._device.entries_held != stored and is_downloading:
+                    progress_at = trio.current_time()
+                elif not self._has_slow_peer(trio.current_time() - progress_at):
                     return
             elif node in confirmed:
                 continue
             else:
                 confirmed.add(node)
-                await distribute_missing_keys(
-                    self._device
-                )  # What the peer knew may show that the bundle key has to be repaired.
+                progress_at = trio.current_time()
+                # What the peer knew may show that the bundle key has to be repaired.
+                await distribute_missing_keys(self._device)
             deadline = trio.current_time() + next_s
+
+    def _has_slow_peer(self, waited_s: float) -> bool:
+        """Return True if a device has answered, and may yet confirm."""
+        links = self._network.links.values()
+        if any(link.closing is None and not self._is_current(link.peer.node) for link in links):
+            return waited_s < _SLOW_LINK_S
+        return self._network.outbound_handshakes > 0 and waited_s < HANDSHAKE_S_MAX
 
     async def _next_confirmation(self) -> str:
         while True:

@@ -37,3 +37,20 @@ async def test_devices_confirm_without_ever_having_the_same_digest(tmp_path, nur
     await publishing.run()
     assert (len(publishing.reached), publishing.unreached(), publishing.was_in_sync) == (len(bars), [], True)
     assert {bar.device.venue.document().per_tap_cap_minor for bar in bars} == {2000}
+
+
+@pytest.mark.full
+async def test_connected_device_is_awaited_beyond_the_timeouts_for_finding_one(tmp_path, nursery, monkeypatch):
+    monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
+    monkeypatch.setattr("mesh.office.publishing._NEXT_S", 0)
+    venue = tmp_path / "event"
+    await create_venue(venue, "manager", ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"", b""))
+    _, answer = await enrol(venue, make_device(tmp_path / "bar", "bar"), frozenset({Role.READER}))
+    accept_response(tmp_path / "bar", answer)
+    bar = await nursery.start(run_device, tmp_path / "bar")
+    office = await nursery.start(run_device, venue / "manager", (Endpoint(HOST, bar.port),))
+    while not office.outbound_handshakes and not office.links:
+        await trio.lowlevel.checkpoint()
+    publishing = PublishingRound(office.device, office, retired=())
+    await publishing.run()
+    assert publishing.unreached() == []

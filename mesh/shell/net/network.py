@@ -113,6 +113,8 @@ class Network:
     """Called for every device that discovery reports, in any zone."""
     errors: ErrorLog | None = None
     """Keeps the last error of each peer, also if it is merely unreachable. `report` then gets no refusals."""
+    outbound_handshakes: int = field(default=0, init=False)
+    """The number of dialled connections that are not authenticated yet."""
     _peer_errors: ConnectionErrors = field(init=False)
     _last_link_number: int = 0
     _zone_scope: trio.CancelScope | None = None
@@ -350,6 +352,7 @@ class Network:
         if not dialled and self._handshakes.add(scope):
             self.refused += 1
             self.report("a connection was refused: too many concurrent handshakes, so the oldest was dropped")
+        self.outbound_handshakes += dialled
         try:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 if not dialled:
@@ -361,6 +364,7 @@ class Network:
             self._duplicates.connected(peer, instance)
             return peer, instance
         finally:
+            self.outbound_handshakes -= dialled
             self._handshakes.discard(scope)
 
     @property

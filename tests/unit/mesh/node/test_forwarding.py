@@ -7,6 +7,7 @@ import trio
 
 from mesh.errors import LocalError
 from mesh.node import Entry, Retraction, forwarding
+from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import forge
 from tests.support.library_mesh import Mesh, carry
@@ -173,6 +174,7 @@ async def test_branch_that_was_sent_is_replaced_by_the_one_that_a_revocation_kee
         await carry(c, b)
         entries += await write(c, 2)
         await forge(b, tmp_path / "c", entries[0], b"forged")
+        await host_of(b).wait_for_comparisons()
         await carry(b, a, lambda batches: [batches[0], batches[2]])  # The genesis and the forged entry.
         await receiver.drain(a)
         assert [entry.body for entry in receiver.entries] == [b"forged"]
@@ -211,3 +213,17 @@ async def test_revoked_member_stops_forwarding(mesh):
         await carry(a, b)
         with pytest.raises(LocalError, match="b was revoked"):
             await Receiver().drain(b)
+
+
+async def test_unconfirmed_batch_is_retracted_although_the_node_has_lost_its_log(mesh, tmp_path):
+    receiver = Receiver()
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await write(b, 1)
+        await carry(b, a)
+        await receiver.take_one_batch_without_confirming(a)
+    for path in (tmp_path / "a").glob("replica.db*"):
+        path.unlink()
+    async with mesh.open("a") as a:
+        await mesh.authority.revoke("b", a)
+        await receiver.drain(a)
+    assert (receiver.entries, len(receiver.batches)) == (set(), 2)

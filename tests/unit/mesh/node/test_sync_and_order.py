@@ -105,3 +105,19 @@ async def test_wait_covers_the_kept_entries_of_a_revoked_member(start, tmp_path,
                 peer.announcements.clear()
             await {"b": b, "c": c}[waiter].wait_synced()
         assert (await read(c))[1:] == entries[:2]
+
+
+async def test_node_that_leaves_after_a_wait_confirms_what_it_has_received(start):
+    with trio.fail_after(DEADLINE_S):
+        async with start("a") as a:
+            async with start("b", a) as b:
+                for _ in range(2):
+                    await a.append(KIND, b"")
+                    await b.wait_synced()
+            await a.wait_replicated()
+
+
+async def test_names_must_be_separate_arguments(start):
+    async with start("a") as a:
+        with pytest.raises(TypeError, match="must be a str, not list"):
+            await a.wait_synced(["b"])
