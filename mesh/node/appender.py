@@ -67,6 +67,7 @@ class Appender:
             raise request.result
         return request.result
 
+    @trio.lowlevel.enable_ki_protection
     async def run(self) -> None:
         while True:
             await self._queued.wait()

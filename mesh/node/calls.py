@@ -30,6 +30,7 @@ class Calls:
     def _closed_error(self) -> Exception:
         return trio.ClosedResourceError(f"the node of {self._name} is closed")
 
+    @trio.lowlevel.enable_ki_protection  # Between two checkpoints, Ctrl-C could leave a cancel scope or lock open.
     async def run(self, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments) -> _Result:
         """Run a trio function in the node's thread. Under asyncio, a cancellation can discard its result."""
         with self.track():

@@ -65,6 +65,7 @@ class MapMerger:
         while self._updates[name] <= received:
             await self._waiting.park()
 
+    @trio.lowlevel.enable_ki_protection
     async def _follow(self, store: MapStore) -> None:
         with closing(store):
             while True:
