@@ -28,7 +28,7 @@ from mesh.replication.frontier import Segment
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.storage.store_file import StoreDamaged
 
-_READ_ENTRIES: Final = 256
+_READ_ENTRIES: Final = 512
 _START: Final = Position(-1, NO_PREV)
 _Stored: TypeAlias = tuple[Entry, bytes]
 """An entry of any kind, and the id of its predecessor."""
@@ -155,6 +155,8 @@ class Feed:
         ]
         read = partial(_read_segments, self._author(log_id), log_id, segments)
         stored = await self._host.read_store(log_id, read) if segments else []
+        if len(segments) == 1 and self._is_trusted(log_id, (last := stored[-1][0]).seq, last.id):
+            return stored  # The ancestors of a trusted entry are trusted.
         chain: list[_Stored] = []
         last_id = None
         for entry, prev in sorted(stored, key=lambda pair: pair[0].seq):
