@@ -60,7 +60,7 @@ class IndexHost(Host):
         """Peers may need the node until about this time, in order to finish their own waits."""
         self.followers = trio.lowlevel.ParkingLot()
         self.node.keep_author_order()
-        self.node.survey_quarantined_logs()
+        self.node.surveyor.covers_quarantine = True
 
     @contextmanager
     def importing(self) -> Iterator[None]:

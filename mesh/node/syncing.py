@@ -33,7 +33,7 @@ async def linger(host: IndexHost) -> None:
     """Delay a close that follows a wait. Peers that run the same program are probably about to finish theirs."""
     with trio.move_on_at(host.linger_until + _LINGER_S_MAX):
         while host.node.links and (  # noqa: ASYNC110
-            trio.current_time() < host.linger_until or host.node.barriers.due_at < math.inf
+            trio.current_time() < host.linger_until or host.node.pending_logs or host.node.barriers.due_at < math.inf
         ):
             await trio.sleep(POLL_S)
         if host.node.links:

@@ -14,7 +14,7 @@ from typing import Final
 
 from mesh.core.entry import LOG_ID_BYTES, Position
 from mesh.replication.messages import Digest, Want
-from mesh.replication.survey import Surveyor
+from mesh.replication.survey import Survey, Surveyor
 
 POLL_S: Final = 0.05
 RETRY_S_MAX: Final = 4.0
@@ -31,6 +31,7 @@ class Barrier:
     def __init__(self, surveyor: Surveyor, link: int, now: float) -> None:
         self._surveyor, self._link, self.started_at = surveyor, link, now
         self._first = self._latest = surveyor.request(link)
+        self._previous: Survey | None = None
         self._version = surveyor.frontier.version
         self._surveyed_at, self._retry_at = now, math.inf
         self._unsent = math.inf
@@ -50,8 +51,8 @@ class Barrier:
         surveyor, frontier = self._surveyor, self._surveyor.frontier
         if any(self._is_awaited(log_id, head) for log_id, head in reversed(self._first.theirs.items())):
             return False
-        lacks_kept = any(not self._latest.is_done or log_id in self._latest.kept for log_id in self._first.kept)
-        if not lacks_kept and all(self._is_delivered(log_id) for log_id in self._first.ours if must_deliver(log_id)):
+        is_settled = surveyor.is_quarantine_settled([self._previous, self._latest] if self._previous else [self._first])
+        if is_settled and all(self._is_delivered(log_id) for log_id in self._first.ours if must_deliver(log_id)):
             self.has_passed = True
             # The caller may exit now, while the peer waits for a barrier of its own.
             surveyor.send(self._link, Digest(frontier.main_digest(), frontier.quarantine_digest()))
@@ -63,13 +64,14 @@ class Barrier:
         """Skip a turn while the peer is still requesting our logs, because each survey lists all that remain."""
         unsent = sum(log_id not in self._first.peer.has for log_id in self._first.ours)
         if not 0 < unsent < self._unsent:
-            self._latest = self._surveyor.request(self._link)
+            self._previous, self._latest = self._latest, self._surveyor.request(self._link)
         self._unsent, self._surveyed_at, self._retry_at = unsent, now, math.inf
 
     def _is_awaited(self, log_id: bytes, head: Position) -> bool:
         log = self._surveyor.frontier.logs.get(log_id)
-        rivals = [] if log is None else [ours for ours in log.heads() if ours.seq == head.seq]
-        is_unknown_fork = len(rivals) == 1 and head not in rivals and self._surveyor.would_store(log_id, head)
+        heads = () if log is None else log.heads()
+        is_rival = len(heads) == 1 and heads[0].seq == head.seq and heads[0] != head
+        is_unknown_fork = is_rival and self._surveyor.would_store(log_id, head)
         return is_unknown_fork or self._surveyor.lacks(log_id, head)
 
     def _is_delivered(self, log_id: bytes) -> bool:

@@ -186,14 +186,6 @@ class Ingester:
         height = max((head.seq for head in log.heads()), default=-1)
         return any(cutoff.seq > height for cutoff in self.admission.quotas.cutoffs(log.genesis.certificate, log_id))
 
-    def trusted_height(self, log_id: bytes) -> int:
-        """Return the last stored seq of a quarantined log that is trusted, or -1 if a quota lets peers refuse it."""
-        log = self.frontier.logs[log_id]
-        author = log.genesis.certificate
-        if author.serial not in self.revocations and self.admission.quotas.usage(author, log.genesis.lane).is_limited:
-            return -1
-        return min(max((head.seq for head in log.heads()), default=-1), self._first_untrusted_seq(log_id) - 1)
-
     def _trim_to_budget(self, batch: EntryBatch, effects: list[Effect]) -> EntryBatch | None:
         """Return the whole batch or, once the budget for untrusted bytes is spent, its trusted prefix if any."""
         log_id = batch.log_id

@@ -113,7 +113,7 @@ class Node:
         )
         self._durability = DurabilityTracker(self.frontier, self._ingester.own, self._ingester.untrusted_from)
         self._deferred = DeferredMessages(self.frontier)
-        self.surveyor = Surveyor(self.frontier, self._links, self.would_store)
+        self.surveyor = Surveyor(self.frontier, self._links, self._fetches, self.would_store)
         self.barriers = BarrierRelay(self.surveyor)
         self.holdback = HoldbackQueue(self.surveyor, self._fetches)
         self._timer_at = math.inf
@@ -295,10 +295,6 @@ class Node:
     def keep_author_order(self) -> None:
         """Transfer each author's oldest log first, and hold back logs that overtake their predecessors."""
         self._anti_entropy.oldest_first = True
-
-    def survey_quarantined_logs(self) -> None:
-        """Make barriers wait for the trusted entries of revoked authors and of forked logs too."""
-        self.surveyor.trusted_height = self._ingester.trusted_height
 
     def own_replicas(self) -> list[OwnLogReplicas]:
         """Return the replication state of this device's own logs, at a cost that does not depend on other logs."""

@@ -13,7 +13,7 @@ carries the quarantine digest. Where it differs, both ends summarise these logs.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position
@@ -21,11 +21,14 @@ from mesh.limits import BUCKETS_COUNT
 from mesh.replication import messages
 from mesh.replication.anti_entropy import frontier_parts, list_buckets
 from mesh.replication.events import Send
+from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Frontier
 from mesh.replication.peer import PeerState
 
 PING: Final = messages.Want(bytes(LOG_ID_BYTES), Position(0, NO_PREV), ())
-_QUARANTINE_DIFFERS: Final = messages.Missing(PING.log_id, Position(1, NO_PREV))
+_IDLE: Final = 1
+_FETCHING: Final = 2
+"""The seqs with which a peer whose quarantine digest differs answers a ping."""
 
 
 class Survey:
@@ -37,8 +40,9 @@ class Survey:
         """The peer's heads that may not be stored here."""
         self.ours: dict[bytes, int] = {}
         """The heights of our logs that the peer lacks, or stores differently."""
-        self.kept: dict[bytes, int] = {}
-        """The heights of the trusted parts of our quarantined logs that the peer lacks."""
+        self.our_quarantine = b""
+        self.their_quarantine: Position | None = None
+        """The peer's state and quarantine digest, if that differs from the one that we sent."""
         self.buckets: set[int] = set()
         self.listed: dict[bytes, tuple[bytes, int]] | None = None
         """The id and height of each log that was listed in the second step, by digest."""
@@ -48,11 +52,14 @@ class Surveyor:
     """Runs one survey at a time on each link."""
 
     def __init__(
-        self, frontier: Frontier, links: Mapping[int, PeerState], would_store: Callable[[bytes, Position], bool]
+        self,
+        frontier: Frontier,
+        links: Mapping[int, PeerState],
+        fetches: FetchScheduler,
+        would_store: Callable[[bytes, Position], bool],
     ) -> None:
         self.frontier, self.links, self.would_store = frontier, links, would_store
-        self.trusted_height: Callable[[bytes], int] | None = None
-        """If set, surveys cover quarantined logs. It returns the seq up to which every peer accepts such a log."""
+        self._fetches, self.covers_quarantine = fetches, False
         self._outgoing: list[Send] = []
         self._starting: set[int] = set()
         self._queues: dict[int, list[Survey]] = {}
@@ -85,11 +92,9 @@ class Surveyor:
         if (queue := self._queues.get(link)) is None:
             return
         peer, logs = self.links[link], self.frontier.logs
-        if queue and message == _QUARANTINE_DIFFERS and self.trusted_height is not None:
+        if queue and isinstance(message, messages.Missing) and message.log_id == PING.log_id and message.target.seq:
+            queue[0].their_quarantine = message.target
             self.send(link, *self._quarantine_summaries())
-            for log_id in self.frontier.stored_quarantined():
-                if (height := self.trusted_height(log_id)) > peer.confirmed.get(log_id, 0):
-                    queue[0].kept[log_id] = height
         match message, queue:
             case messages.FrontierPart(summaries), _:
                 peer.confirmed |= {s.log_id: max(s.heads).seq for s in summaries if s.heads and s.log_id in logs}
@@ -114,14 +119,29 @@ class Surveyor:
 
     def answer_ping(self, link: int, ping: messages.Want) -> list[Send]:
         frames: list[messages.Message] = [messages.Missing(ping.log_id, ping.target)]
-        if self.trusted_height is not None and ping not in (PING, self._first_ping()):
-            frames = [*self._quarantine_summaries(), _QUARANTINE_DIFFERS]
+        if self.covers_quarantine and ping.target.id not in (NO_PREV, digest := self._quarantine_digest()):
+            state = _FETCHING if self._is_fetching_quarantined() else _IDLE
+            frames = [*self._quarantine_summaries(), messages.Missing(ping.log_id, Position(state, digest))]
         return [Send(link, messages.encode_message(frame)) for frame in frames]
 
-    def _first_ping(self) -> messages.Want:
-        if self.trusted_height is None:
-            return PING
-        return messages.Want(PING.log_id, Position(0, self.frontier.quarantine_digest().ljust(len(NO_PREV), b"\0")), ())
+    def is_quarantine_settled(self, surveys: Sequence[Survey]) -> bool:
+        """Return True if the last of one link's surveys leave nothing to exchange.
+
+        Each end accepts only so many untrusted entries, so the digests may stop changing without becoming equal.
+        """
+        *earlier, last = [(one.our_quarantine, one.their_quarantine) for one in surveys if one.is_done]
+        ours, theirs = last
+        if ours != self._quarantine_digest():
+            return False
+        return theirs is None or (theirs.seq == _IDLE and last in earlier and not self._is_fetching_quarantined())
+
+    def _is_fetching_quarantined(self) -> bool:
+        """The author of a log that is not stored yet may be revoked too."""
+        logs, quarantined = self.frontier.logs, self.frontier.quarantined
+        return any(log_id in quarantined or log_id not in logs for log_id, _, _ in self._fetches.offers())
+
+    def _quarantine_digest(self) -> bytes:
+        return self.frontier.quarantine_digest().ljust(len(NO_PREV), b"\0") if self.covers_quarantine else NO_PREV
 
     def _quarantine_summaries(self) -> Iterator[messages.FrontierPart]:
         return frontier_parts(self.frontier, self.frontier.stored_quarantined(), oldest_first=True)
@@ -131,8 +151,10 @@ class Surveyor:
         return bool(self._starting or self._outgoing)
 
     def take_frames(self) -> list[Send]:
-        for link in sorted(self._starting):
-            self.send(link, messages.Buckets(tuple(self.frontier.bucket_digests())), self._first_ping())
+        for link in sorted(self._starting & self._queues.keys()):
+            digest = self._queues[link][0].our_quarantine = self._quarantine_digest()
+            ping = messages.Want(PING.log_id, Position(0, digest), ())
+            self.send(link, messages.Buckets(tuple(self.frontier.bucket_digests())), ping)
         frames, self._outgoing, self._starting = self._outgoing, [], set()
         return [frame for frame in frames if frame.link in self.links]
 

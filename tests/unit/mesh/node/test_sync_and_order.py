@@ -10,7 +10,8 @@ from mesh.node.member import host_of
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Segment
 from tests.support.deadline import DEADLINE_S
-from tests.support.library import HOST
+from tests.support.library import HOST, forge
+from tests.support.library_mesh import carry
 
 KIND = APPLICATION_KINDS[0]
 
@@ -121,3 +122,34 @@ async def test_names_must_be_separate_arguments(start):
     async with start("a") as a:
         with pytest.raises(TypeError, match="must be a str, not list"):
             await a.wait_synced(["b"])
+
+
+async def test_wait_ends_if_the_peers_head_is_in_the_middle_of_a_forked_log(start, tmp_path):
+    async with start("a") as a, start("b") as b:
+        entries = await a.append_many(KIND, [b""] * 2)
+        await carry(a, b)
+        await a.append(KIND, b"")
+        async with start("c") as c:
+            await carry(a, c)
+            await forge(c, tmp_path / "a", entries[1], b"forged")
+            await host_of(c).wait_for_comparisons()
+        async with start("c", b) as c:
+            with trio.fail_after(DEADLINE_S):
+                await c.wait_synced("b")
+        assert (await read(b))[1:] == entries[:1]
+
+
+@pytest.mark.parametrize("waiter", ["b", "c"])
+async def test_wait_covers_a_kept_branch_that_is_shorter_than_a_discarded_one(start, tmp_path, waiter):
+    async with start("a") as a, start("b") as b:
+        entries = await a.append_many(KIND, [b""] * 2)
+        async with start("c") as c:
+            await carry(a, c)
+        await forge(a, tmp_path / "a", entries[0], *[b"forged"] * 3)
+        await host_of(a).wait_for_comparisons()
+        await carry(a, b, lambda batches: [batches[0], *batches[3:6]])
+        await Authority(tmp_path / "authority").revoke("a", b, keep=entries)
+        async with start("c", b) as c:
+            with trio.fail_after(DEADLINE_S):
+                await {"b": b, "c": c}[waiter].wait_synced()
+            assert (await read(b))[-2:] == entries
