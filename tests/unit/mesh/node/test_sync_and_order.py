@@ -124,6 +124,7 @@ async def test_names_must_be_separate_arguments(start):
             await a.wait_synced(["b"])
 
 
+@pytest.mark.full
 async def test_wait_ends_if_the_peers_head_is_in_the_middle_of_a_forked_log(start, tmp_path):
     async with start("a") as a, start("b") as b:
         entries = await a.append_many(KIND, [b""] * 2)
@@ -140,6 +141,7 @@ async def test_wait_ends_if_the_peers_head_is_in_the_middle_of_a_forked_log(star
 
 
 @pytest.mark.parametrize("waiter", ["b", "c"])
+@pytest.mark.full
 async def test_wait_covers_a_kept_branch_that_is_shorter_than_a_discarded_one(start, tmp_path, waiter):
     async with start("a") as a, start("b") as b:
         entries = await a.append_many(KIND, [b""] * 2)
