@@ -134,6 +134,11 @@ class VenueRoot:
         return self.quota is not None
 
     @property
+    def noun(self) -> str:
+        """What errors call it. Ledgers store a venue's errors and audits compare them, so those must not change."""
+        return "mesh" if self.is_chained else "venue"
+
+    @property
     def binding_version(self) -> int:
         return _CHAINED_BINDING_VERSION if self.is_chained else BINDING_VERSION
 
@@ -198,7 +203,7 @@ def parse_venue_root(der: bytes) -> VenueRoot:
     if not self_issued or not is_authority:
         raise NotRoot("expected a root certificate, got a device's certificate")
     public_key = key.public_bytes_raw()
-    _require_signed_by(certificate, public_key)
+    _require_signed_by(certificate, public_key, "root")
     is_test = any(extension.oid == TEST_EVENT_OID for extension in extensions)
     subject = certificate.subject.public_bytes()
     return VenueRoot(der, subject, public_key, hashlib.sha256(der).digest(), is_test, _quota(extensions))
@@ -211,15 +216,17 @@ def parse_device_certificate(der: bytes, root: VenueRoot) -> DeviceCertificate:
     Results are cached, because validation is slow and every link, log and proof of a device repeats its certificate.
     """
     certificate = _load(der)
-    _require_signed_by(certificate, root.public_key)
+    _require_signed_by(certificate, root.public_key, root.noun)
     try:
         issued_here = certificate.issuer.public_bytes() == root.subject
         version, serial = certificate.version, certificate.serial_number
         key, subject, extensions = certificate.public_key(), certificate.subject, certificate.extensions
     except _LIBRARY_ERRORS as error:
-        raise BadCertificate(f"the authority signed a certificate that cannot be read: {error}") from error
+        raise BadCertificate(
+            f"the {root.noun}'s authority signed a certificate that cannot be read: {error}"
+        ) from error
     if not issued_here:
-        raise ForeignVenue("the certificate names another issuer than the trusted root")
+        raise ForeignVenue(f"the certificate names another issuer than this {root.noun}'s root")
     if version is not x509.Version.v3:
         raise BadCertificate("a device certificate is X.509 version 3")
     if serial <= 0 or serial.bit_length() > SERIAL_BITS_MAX:
@@ -277,12 +284,12 @@ def _load(der: bytes) -> x509.Certificate:
     return certificate
 
 
-def _require_signed_by(certificate: x509.Certificate, public_key: bytes) -> None:
+def _require_signed_by(certificate: x509.Certificate, public_key: bytes, noun: str) -> None:
     try:
         algorithm = certificate.signature_algorithm_oid
         Ed25519PublicKey.from_public_bytes(public_key).verify(certificate.signature, certificate.tbs_certificate_bytes)
     except InvalidSignature as error:
-        raise ForeignVenue("the certificate was not signed by the trusted authority") from error
+        raise ForeignVenue(f"the certificate was not signed by this {noun}'s authority") from error
     except _LIBRARY_ERRORS as error:
         raise BadCertificate(f"the certificate's signature cannot be read: {error}") from error
     if algorithm != SignatureAlgorithmOID.ED25519:

@@ -85,7 +85,7 @@ def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
     try:
         nacl.bindings.crypto_sign_open(signature + message, root.public_key)
     except nacl.exceptions.BadSignatureError as error:
-        raise NotTheAuthority("a revocation that the trusted authority did not sign") from error
+        raise NotTheAuthority(f"a revocation that this {root.noun}'s authority did not sign") from error
     return statement
 
 

@@ -67,7 +67,7 @@ async def test_office_of_another_venue_is_told_nothing(tmp_path: Path) -> None:
             await office.join(code, tmp_path / "bar-a")
         assert not [said for said in office.said.events if said["event"] == "wrong_code"]
         joined = await other.join(code, tmp_path / "bar-a")
-        with pytest.raises(Exception, match="have different root certificates"):
+        with pytest.raises(Exception, match="belong to different venues"):
             await office.join(office.invite("Bar A")[0], tmp_path / "bar-a")
     assert joined.certificate.name == "Bar A"
 

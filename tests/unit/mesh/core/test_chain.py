@@ -207,7 +207,7 @@ def test_genesis_has_author_lane_and_earlier_heads():
 @pytest.mark.proves("M7")
 def test_log_of_another_venue_is_refused_at_its_genesis():
     stranger = LogWriter(Venue("Elsewhere").device("bar", Role.READER))
-    with pytest.raises(PeerError, match="not signed by the trusted authority"):
+    with pytest.raises(PeerError, match="not signed by this venue's authority"):
         chain.parse_genesis(stranger.entries[0], VENUE.root)
 
 

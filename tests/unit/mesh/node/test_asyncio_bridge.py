@@ -16,7 +16,7 @@ from tests.support.library import run_script
 from tests.support.library_mesh import Mesh
 
 BUSY_PROGRAM = """
-import asyncio, sys, trio
+import asyncio, signal, sys, trio
 from mesh.node import open_node
 
 async def main():
@@ -26,6 +26,7 @@ async def main():
             await board.set("k", number)
             print(number, flush=True)
 
+signal.signal(signal.SIGINT, signal.default_int_handler)  # A background job inherits it as ignored.
 try:
     asyncio.run(main()) if sys.argv[1] == "asyncio" else trio.run(main)
 except KeyboardInterrupt:
