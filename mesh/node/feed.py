@@ -147,12 +147,7 @@ class Feed:
         """Return a chain of trusted entries that starts at `first_seq`."""
         if self._trust.is_revoked(log_id) and self._trust.log_trust(log_id).counted_to is None:
             return []  # If the cutoff reached it during the read, it would overtake the earlier logs of the chain.
-        last_seq = first_seq + _READ_ENTRIES - 1
-        segments = [
-            Segment(branch.number, max(first_seq, branch.from_seq), min(last_seq, branch.head.seq))
-            for branch in self._logs[log_id].attached()
-            if branch.from_seq <= last_seq and first_seq <= branch.head.seq
-        ]
+        segments = self._logs[log_id].segments(first_seq, first_seq + _READ_ENTRIES - 1)
         read = partial(_read_segments, self._author(log_id), log_id, segments)
         stored = await self._host.read_store(log_id, read) if segments else []
         if len(segments) == 1 and self._is_trusted(log_id, (last := stored[-1][0]).seq, last.id):

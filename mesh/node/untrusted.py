@@ -12,7 +12,6 @@ from mesh.core.kinds import LIBRARY_KINDS
 from mesh.node.events import Entry
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
-from mesh.replication.frontier import Segment
 
 _READ_ENTRIES: Final = 256
 
@@ -47,12 +46,8 @@ class UntrustedEntries(AsyncIterator[Entry]):
 
     async def _read(self, log_id: bytes, first_seq: int) -> list[Entry]:
         log, trust = self._host.node.frontier.logs[log_id], self._host.index.trust
-        author, last_seq, entries = log.genesis.certificate, first_seq + _READ_ENTRIES - 1, []
-        segments = [
-            Segment(branch.number, max(first_seq, branch.from_seq), min(last_seq, branch.head.seq))
-            for branch in log.attached()
-        ]
-        for data in await self._host.read_entries(log_id, segments):
+        author, entries = log.genesis.certificate, []
+        for data in await self._host.read_entries(log_id, log.segments(first_seq, first_seq + _READ_ENTRIES - 1)):
             entry = decode_entry(data)
             if entry.kind in LIBRARY_KINDS and not trust.counts(log_id, entry.seq, entry.id):
                 with suppress(BadSignature):

@@ -150,6 +150,14 @@ class LogState:
                 return branch
         return None
 
+    def segments(self, first_seq: int, last_seq: int) -> list[Segment]:
+        """Return the part of each attached branch that lies from `first_seq` to `last_seq`."""
+        return [
+            Segment(branch.number, max(first_seq, branch.from_seq), min(last_seq, branch.head.seq))
+            for branch in self.attached()
+            if branch.from_seq <= last_seq and first_seq <= branch.head.seq
+        ]
+
     def path(self, branch: Branch, first_seq: int, last_seq: int) -> list[Segment]:
         """Return the segments that cover `first_seq` to `last_seq` along `branch` and its ancestors, in order."""
         segments: list[Segment] = []
