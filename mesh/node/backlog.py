@@ -15,8 +15,7 @@ class Backlog:
         self._last_seqs: dict[bytes, int] = {}
         for log_id in host.index.changed_since(since_version):
             if (log := host.node.frontier.logs[log_id]).genesis.lane is APPLICATION_LANE:
-                stored_to = max((head.seq for head in log.heads()), default=0)
-                self._last_seqs[log_id] = min(stored_to, host.index.trust.log_trust(log_id).counted_to or 0)
+                self._last_seqs[log_id] = min(log.highest_seq, host.index.trust.log_trust(log_id).counted_to or 0)
         self._unread: list[bytes] = []
 
     def is_read(self) -> bool:

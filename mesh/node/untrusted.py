@@ -40,8 +40,7 @@ class UntrustedEntries(AsyncIterator[Entry]):
             log, trust = self._host.node.frontier.logs[log_id], self._host.index.trust.log_trust(log_id)
             if log.genesis.lane is APPLICATION_LANE and (trust.revoked or trust.contested_from is not None):
                 first_seq = (trust.counted_to or 0) + 1 if len(log.branches) == 1 else 1
-                last_seq = max((head.seq for head in log.heads()), default=0)
-                starts.extend((log_id, seq) for seq in range(first_seq, last_seq + 1, _READ_ENTRIES))
+                starts.extend((log_id, seq) for seq in range(first_seq, log.highest_seq + 1, _READ_ENTRIES))
         return starts
 
     async def _read(self, log_id: bytes, first_seq: int) -> list[Entry]:

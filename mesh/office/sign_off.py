@@ -56,8 +56,7 @@ class _ManagerLogs:
         self.views, self._logs = manager.views, manager.node.frontier.logs
 
     def held_seq(self, log_id: bytes) -> int:
-        branches = self._logs[log_id].attached() if log_id in self._logs else ()
-        return max((branch.head.seq for branch in branches), default=-1)
+        return self._logs[log_id].highest_seq if log_id in self._logs else -1
 
     def settled_seq(self, log_id: bytes) -> int:
         return self.views.receipts.safe_seq(log_id)

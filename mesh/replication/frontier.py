@@ -119,6 +119,11 @@ class LogState:
         first = self.branches.get(0)
         return first.head.seq if first is not None and first.attached and first.from_seq == 0 else None
 
+    @property
+    def highest_seq(self) -> int:
+        """The seq of the highest head on any attached branch, or -1."""
+        return max((branch.head.seq for branch in self.attached()), default=-1)
+
     def detached(self) -> list[DetachedSegment]:
         branches = (branch for branch in self.branches.values() if not branch.attached)
         return sorted(

@@ -183,8 +183,8 @@ class Ingester:
     def is_below_cutoff(self, log_id: bytes) -> bool:
         """Return True if a revocation's cutoff lies beyond every stored head of the log."""
         log = self.frontier.logs[log_id]
-        height = max((head.seq for head in log.heads()), default=-1)
-        return any(cutoff.seq > height for cutoff in self.admission.quotas.cutoffs(log.genesis.certificate, log_id))
+        cutoffs = self.admission.quotas.cutoffs(log.genesis.certificate, log_id)
+        return any(cutoff.seq > log.highest_seq for cutoff in cutoffs)
 
     def _trim_to_budget(self, batch: EntryBatch, effects: list[Effect]) -> EntryBatch | None:
         """Return the whole batch or, once the budget for untrusted bytes is spent, its trusted prefix if any."""

@@ -247,8 +247,7 @@ class Node:
 
     def is_full(self, log_id: bytes) -> bool:
         """Return True if a quota or a quarantine refuses further entries of a stored log."""
-        height = max((head.seq for head in self.frontier.logs[log_id].heads()), default=-1)
-        return not self.would_store(log_id, Position(height + 1, NO_PREV))
+        return not self.would_store(log_id, Position(self.frontier.logs[log_id].highest_seq + 1, NO_PREV))
 
     @property
     def admission_version(self) -> int:

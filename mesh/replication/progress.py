@@ -232,7 +232,7 @@ class ProgressTracker:
 
     def _held_seq(self, log_id: bytes) -> int:
         log = self._frontier.logs.get(log_id)
-        return -1 if log is None else max((branch.head.seq for branch in log.attached()), default=-1)
+        return -1 if log is None else log.highest_seq
 
     def _peer(self, link: LinkSnapshot, missing: Sequence[IncompleteLog], now: float) -> PeerProgress:
         state = self._links[link.link]

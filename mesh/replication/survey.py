@@ -161,7 +161,7 @@ class Surveyor:
     def _list_logs(self, link: int, survey: Survey) -> None:
         buckets = sorted({*survey.buckets, BUCKETS_COUNT - 1})  # Without the last bucket, the peer may wait for more.
         survey.listed = {
-            digest: (log_id, max((head.seq for head in self.frontier.logs[log_id].heads()), default=-1))
+            digest: (log_id, self.frontier.logs[log_id].highest_seq)
             for index in buckets
             for digest, log_id in self.frontier.bucket_logs(index).items()
         }

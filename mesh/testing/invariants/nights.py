@@ -43,8 +43,7 @@ class _ProcessLogs:
         self.views, self._logs = process.views, process.node.frontier.logs
 
     def held_seq(self, log_id: bytes) -> int:
-        branches = self._logs[log_id].attached() if log_id in self._logs else ()
-        return max((branch.head.seq for branch in branches), default=-1)
+        return self._logs[log_id].highest_seq if log_id in self._logs else -1
 
     def settled_seq(self, log_id: bytes) -> int:
         self.views.receipts.verify(log_id)
