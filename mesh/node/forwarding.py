@@ -16,7 +16,6 @@ from mesh.node.events import Entry, Retraction
 from mesh.node.feed import Feed
 from mesh.node.host import IndexHost
 from mesh.node.outbox import Outbox, load_outbox
-from mesh.redaction import redact
 
 Send: TypeAlias = Callable[[list[Entry | Retraction]], Awaitable[object]]
 _BATCH_EVENTS_MAX: Final = 10_000
@@ -67,7 +66,7 @@ class _Forwarder:
 
     async def back_off(self, error: Exception) -> None:
         """The jitter keeps several forwarders from retrying at once."""
-        self._host.errors.report(self._source, redact(f"{type(error).__name__}: {error}; still trying"))
+        self._host.errors.report(self._source, f"{type(error).__name__}: {error}; still trying")
         await trio.sleep(self._retry_s * random.uniform(0.5, 1.0))
         self._retry_s = min(2 * self._retry_s, _RETRY_S_MAX)
         await self._prepare(is_saved=True)
