@@ -155,6 +155,13 @@ class LogState:
                 return branch
         return None
 
+    def branch_to_serve(self, target: Position) -> Branch | None:
+        """Like :meth:`branch_of`, but presume that an only branch contains `target` if it is long enough."""
+        if len(self.branches) == 1:
+            (only,) = self.branches.values()
+            return only if only.head.seq >= target.seq else None
+        return self.branch_of(target)
+
     def segments(self, first_seq: int, last_seq: int) -> list[Segment]:
         """Return the part of each attached branch that lies from `first_seq` to `last_seq`."""
         return [

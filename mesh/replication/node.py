@@ -43,12 +43,12 @@ from mesh.replication.deferral import DeferredMessages, LinkMessage
 from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
-from mesh.replication.frontier import Branch, Frontier, LogState
+from mesh.replication.frontier import Branch, Frontier
 from mesh.replication.holdback import HoldbackQueue
 from mesh.replication.ingest import Ingester, authenticate
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
-from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
+from mesh.replication.priority import LIVE_ENTRIES_MAX
 from mesh.replication.progress import LinkSnapshot, NodeStatus, PeerOffer, ProgressTracker
 from mesh.replication.session import Session
 from mesh.replication.survey import PING, Surveyor
@@ -461,32 +461,14 @@ class Node:
             self.barriers.on_want(link_id, want, now)
             return
         log = self.frontier.logs.get(want.log_id)
-        branch = None if log is None else self._branch_for(log, want.target)
+        branch = None if log is None else log.branch_to_serve(want.target)
         if log is None or branch is None or want.log_id in self.holdback:
             effects.append(Send(link_id, messages.encode_message(messages.Missing(want.log_id, want.target))))
             return
         link.serving += 1
         if link.serving > WANTS_IN_FLIGHT_PER_LINK_MAX:
             raise TooManyWants(f"more than {WANTS_IN_FLIGHT_PER_LINK_MAX} wants open at once")
-        first = branch.from_seq if not branch.attached else 0
-        segments = tuple(log.path(branch, first, branch.head.seq))
-        link.has[want.log_id] = branch.head
-        self._plumtree.on_want(link_id, want.log_id, effects)
-        lane, hops = priority_of(self.frontier, log), self._trees.hops(log.log_id)
-        entries = branch.head.seq - (want.locator[0].seq if want.locator else -1)
-        is_live = want.log_id in link.announced and entries <= LIVE_ENTRIES_MAX
-        link.announced.discard(want.log_id)
-        effects.append(
-            events.Serve(link_id, want.log_id, segments, want.locator, lane, pushed=False, hops=hops, is_live=is_live)
-        )
-
-    @staticmethod
-    def _branch_for(log: LogState, target: Position) -> Branch | None:
-        found = log.branch_of(target)
-        if found is None and len(log.branches) == 1:
-            (only,) = log.branches.values()
-            found = only if only.head.seq >= target.seq else None
-        return found
+        self._plumtree.on_want(link_id, want, branch, effects)
 
     def _on_located(self, event: events.Located) -> None:
         link = self._links.get(event.link)

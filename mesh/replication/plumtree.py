@@ -19,7 +19,7 @@ from mesh.core.entry import Position
 from mesh.replication.announcements import Announcer
 from mesh.replication.broadcast_tree import NEARER_BY, BroadcastTrees
 from mesh.replication.events import Accepted, Effect, Send, Serve
-from mesh.replication.frontier import Frontier, LogState, Segment
+from mesh.replication.frontier import Branch, Frontier, LogState, Segment
 from mesh.replication.messages import Announce, Prune, Want, encode_message
 from mesh.replication.peer import PeerState
 from mesh.replication.priority import LIVE_ENTRIES_MAX, priority_of
@@ -137,11 +137,19 @@ class Plumtree:
 
     # -- As a parent -----------------------------------------------------------------------------------------------
 
-    def on_want(self, link_id: int, log_id: bytes, effects: list[Effect]) -> None:
-        """Subscribe a peer to a log. If that peer was our parent, it has lost its source, so find another."""
-        self._links[link_id].eager.add(log_id)
-        if self._trees.remove_parent(link_id, log_id):
+    def on_want(self, link_id: int, want: Want, branch: Branch, effects: list[Effect]) -> None:
+        """Subscribe a peer to a log, and send it what it lacks of `branch`."""
+        link, log, log_id = self._links[link_id], self._frontier.logs[want.log_id], want.log_id
+        link.has[log_id] = branch.head
+        link.eager.add(log_id)
+        if self._trees.remove_parent(link_id, log_id):  # Our parent has lost its source.
             self._find_parent(log_id, effects, may_reverse=False)
+        segments = tuple(log.path(branch, 0 if branch.attached else branch.from_seq, branch.head.seq))
+        lane, hops = priority_of(self._frontier, log), self._trees.hops(log_id)
+        entries = branch.head.seq - (want.locator[0].seq if want.locator else -1)
+        is_live = log_id in link.announced and entries <= LIVE_ENTRIES_MAX
+        link.announced.discard(log_id)
+        effects.append(Serve(link_id, log_id, segments, want.locator, lane, pushed=False, hops=hops, is_live=is_live))
 
     def mark_verified(self, batch: EntryBatch) -> None:
         """Record that the batch ends in a valid signature, so that it can be relayed unchanged."""
