@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from mesh.core.kinds import Lane
 from mesh.courier.parcels import BadParcel, ChunkName, parse_chunk_name
 from mesh.shell.identity.keys import Identity
-from mesh.shell.system.files import sync_directory
+from mesh.shell.system.files import replace_file, sync_directory
 
 _FILE_NAME: Final = re.compile(r"([0-2])-(.+)-[0-9a-f]{8}\.chunk")
 _TIMESTAMP_STEP_S: Final = 2
@@ -67,18 +67,8 @@ class FolderFiles:
             raise OSError(f"{directory} is a symbolic link")
         _ensure_directory(directory)
         path = directory / f"{lane.value}-{name}-{secrets.token_hex(4)}.chunk"
-        remove_files([self._partial])  # An interrupted write may have left it.
-        try:
-            with self._partial.open("xb") as file:
-                file.write(data)
-                file.flush()
-                with suppress(OSError):  # Backdate it, so that even an immediate modification changes its time.
-                    os.utime(file.fileno(), (os.fstat(file.fileno()).st_mtime - _TIMESTAMP_STEP_S,) * 2)
-                os.fsync(file.fileno())
-            self._partial.rename(path)
-        finally:
-            remove_files([self._partial])
-        sync_directory(directory)
+        # Backdate it, so that even an immediate modification changes its time.
+        replace_file(path, data, partial=self._partial, backdate_s=_TIMESTAMP_STEP_S)
         try:
             return _stat(lane, name, str(path))
         except FileNotFoundError:  # Another node has superseded it already.

@@ -7,7 +7,6 @@ A batch is saved before it is sent. So whatever may have arrived is behind the c
 
 from __future__ import annotations
 
-import os
 from dataclasses import astuple, dataclass, field
 from hashlib import sha256
 from itertools import starmap
@@ -21,7 +20,7 @@ from mesh.node.corrections import Correction
 from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Retraction
 from mesh.node.last_errors import LOGGER
-from mesh.shell.system.files import sync_directory
+from mesh.shell.system.files import replace_file
 
 _VERSION: Final = 1
 _DIGEST_BYTES: Final = 32
@@ -57,14 +56,8 @@ class Outbox:
     def save(self) -> None:
         retractions, entries = list(map(astuple, self.retractions.values())), list(map(astuple, self.entries))
         data = cbor2.dumps([_VERSION, bytes(self.cursor), retractions, entries, self.corrections])
-        partial = self.path.with_suffix(".partial")
         try:
-            with partial.open("wb") as file:
-                file.write(sha256(data).digest() + data)
-                file.flush()
-                os.fsync(file.fileno())
-            partial.replace(self.path)
-            sync_directory(self.path.parent)
+            replace_file(self.path, sha256(data).digest() + data)
         except OSError as error:
             raise StorageError(f"{self.path} cannot be written: {error.strerror}; check the disk") from error
 

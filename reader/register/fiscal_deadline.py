@@ -13,12 +13,10 @@ the age. Queries are answered from memory, and the state is saved once a minute,
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from enum import IntEnum
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -29,7 +27,7 @@ from mesh.errors import TapmeshError
 from mesh.limits import FISCAL_STOP_S, FISCAL_URGE_S, FISCAL_WARN_S, UNSENT_BYTES_MAX
 from mesh.messages import _, sentences
 from mesh.shell.devices.device import Device
-from mesh.shell.system.files import read_file, sync_directory
+from mesh.shell.system.files import read_file, replace_file
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
@@ -192,7 +190,7 @@ class FiscalDeadline:
         data = unsent.encode(self._device.views.open_bars.heard_ms(self._device.certificate.serial))
         await self._device.precedence.yield_to_tap()
         with suppress(OSError):  # Retried in a minute. reader.program.disk_check reports a full disk.
-            await self._device.surroundings.in_thread(lambda: _write_atomically(self._path, data))
+            await self._device.surroundings.in_thread(lambda: replace_file(self._path, data))
 
     def _refresh(self) -> tuple[UnsentSales | None, FiscalMark | None]:
         """Apply the current time, receipt number and acknowledgement, without I/O."""
@@ -240,13 +238,3 @@ class FiscalDeadline:
 def _reply(light: Light, title: str, text: str) -> RegisterReply:
     fields: dict[str, Json] = {"text": text, "level": Level.INFO if light is Light.PLAIN else Level.WARNING}
     return RegisterReply("fiscal", text, Panel(light, title, staff=text), WARNING_S, fields)
-
-
-def _write_atomically(path: Path, data: bytes) -> None:
-    temporary = path.with_name(f".{path.name}.partial")
-    with temporary.open("wb") as file:
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)
-    sync_directory(path.parent)

@@ -1,7 +1,7 @@
 """Atomic creation and bounded reading of files.
 
 * A file gets its name only after its contents are durable (fsync of the file, then of its directory).
-* Existing files are never overwritten, even in a race between processes (`link` is atomic).
+* Creating a file never overwrites another, even in a race between processes (`link` is atomic).
 * A private file is created with mode 0600, and is rejected on reading if other users have access.
 """
 
@@ -76,6 +76,25 @@ def _link_into_place(partial: Path, path: Path) -> None:
         # FAT, common on USB sticks, has no hard links. Reserve the name, then replace the placeholder.
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
         partial.replace(path)
+
+
+def replace_file(path: Path, data: bytes, *, partial: Path | None = None, backdate_s: float = 0) -> None:
+    """Write `path` durably and atomically, or raise `OSError`. Only one writer may use the temporary file `partial`."""
+    partial = partial or path.with_name(f".{path.name}.partial")
+    partial.unlink(missing_ok=True)  # An interrupted write may have left it.
+    try:
+        with partial.open("xb") as file:
+            file.write(data)
+            file.flush()
+            if backdate_s:
+                with suppress(OSError):
+                    os.utime(file.fileno(), (os.fstat(file.fileno()).st_mtime - backdate_s,) * 2)
+            os.fsync(file.fileno())
+        partial.replace(path)
+    finally:
+        with suppress(OSError):
+            partial.unlink()
+    sync_directory(path.parent)
 
 
 def replace_advisory_file(path: Path, data: bytes) -> None:
