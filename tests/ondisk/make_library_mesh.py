@@ -48,13 +48,13 @@ async def write_mesh():
     await trio.Path("north.json").write_text(json.dumps(recorded, indent=1) + "\n", encoding="utf-8")
 
 
-def record(commit, scratch):
+def record(commit, scratch, module="make_library_mesh"):
     # The release imports this module too, and has no tests.
     from tests.ondisk.make_event import Event, save, unpack  # noqa: PLC0415
 
     (directory := scratch / "mesh").mkdir()
     path = f"{unpack(commit, scratch / 'source')}{os.pathsep}{Path(__file__).parent}"
-    code = "import trio, make_library_mesh; trio.run(make_library_mesh.write_mesh)"
+    code = f"import trio, {module}; trio.run({module}.write_mesh)"
     subprocess.run([sys.executable, "-c", code], cwd=directory, env=os.environ | {"PYTHONPATH": path}, check=True)
     save(Event(directory), f"{commit}-library", ())
 
