@@ -31,7 +31,10 @@ def first_violation(definition: str, value: object, name: str = "") -> str | Non
 def _validator(definition: str) -> Callable[[Any], object]:
     """Compile a definition on first use. Raise `KeyError` if it does not exist."""
     schema = json.loads(files(__package__).joinpath("requests.json").read_bytes())
-    return fastjsonschema.compile(schema | schema["definitions"][definition], use_default=False)
+    if definition not in schema["definitions"]:
+        raise KeyError(definition)
+    # The generated code repeats a schema for each of its rules, so the root, with all definitions, must have no rules.
+    return fastjsonschema.compile(schema | {"$ref": f"#/definitions/{definition}"}, use_default=False)
 
 
 def _describe_violation(path: str, error: fastjsonschema.JsonSchemaValueException) -> str:
