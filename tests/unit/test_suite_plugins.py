@@ -29,11 +29,19 @@ def run_suite(directory, source, plugin, *options, **variables):
 
 
 @pytest.mark.parametrize("workers", [1, 3, 8])
-def test_every_test_is_dealt_once(workers):
-    for count in range(12):
-        items = [SimpleNamespace(nodeid=number) for number in range(count)]
-        dealt = deal(items, {0: 500, 1: 20, 2: 20, 3: 20, 4: 20, 99: 30}, workers)
-        assert sorted(item.nodeid for item in dealt) == list(range(count))
+@pytest.mark.parametrize("directories", [["unit"], ["system"], ["unit", "system", "system"]], ids="-".join)
+def test_every_test_is_dealt_once(workers, directories):
+    names = [f"tests/{directories[number % len(directories)]}/{number}" for number in range(30)]
+    durations = dict.fromkeys(names[1:5], 20) | {names[0]: 500, "deleted": 30}
+    for count in range(len(names)):
+        dealt = deal([SimpleNamespace(nodeid=name) for name in names[:count]], durations, workers, cores=2)
+        assert sorted(item.nodeid for item in dealt) == sorted(names[:count])
+
+
+def test_system_tests_go_to_the_workers_that_exceed_the_cores():
+    items = [SimpleNamespace(nodeid=f"tests/{'system' if name.isupper() else 'sim'}/{name}") for name in "abcdeWXYZ"]
+    dealt = deal(items, {"tests/sim/e": 20, "tests/system/Y": 30, "tests/system/Z": 90}, workers=3, cores=1)
+    assert "".join(item.nodeid[-1] for item in dealt) == "eab" + "ZWc" + "YXd"
 
 
 @pytest.mark.full
@@ -42,7 +50,7 @@ def test_each_worker_begins_with_its_share_of_the_long_tests(tmp_path):
     (tmp_path / "record").write_text(json.dumps(durations))
     use_record = "import pathlib, tests.support.suite.balancing as plugin; plugin.RECORD = pathlib.Path('record')"
     options = ("-n2", "--dist=worksteal", "-k", "not skipped")
-    assert "7 passed" in run_suite(tmp_path, use_record + LOGGED, "balancing", *options)
+    assert "7 passed" in run_suite(tmp_path, f"{use_record}; plugin.CORES = 2{LOGGED}", "balancing", *options)
     assert {(tmp_path / worker).read_text()[:2] for worker in ("gw0", "gw1")} == {"ga", "fe"}
 
 
