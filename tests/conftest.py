@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import gc
+import hashlib
 import os
 import shutil
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 
 import pytest
 from hypothesis import Phase, settings
+from nacl.pwhash import argon2id
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.testing.virtual.signatures import shared_verification
@@ -50,6 +53,15 @@ def _keep_collected_tests_frozen() -> Iterator[None]:
     """Payouts unfreeze the heap. In pytest's process, every later full collection would then take seconds."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(gc, "unfreeze", lambda: None)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _cache_password_hashes() -> Iterator[None]:
+    """These pure functions are slow by design, and every sign-in or invitation calls them with the same arguments."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(argon2id, "kdf", lru_cache(argon2id.kdf))
+        patch.setattr(hashlib, "scrypt", lru_cache(hashlib.scrypt))
         yield
 
 

@@ -22,3 +22,8 @@ def vfs() -> Iterator[DiskVfs]:
 def identity(tmp_path_factory: pytest.TempPathFactory) -> Identity:
     bar = Venue().device("bar A", Role.READER)
     return load_identity(bar.write_directory(tmp_path_factory.mktemp("keys") / "bar-a"))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _verify_once(cached_verification):
+    """Every crash point replays the same entries."""

@@ -1,6 +1,7 @@
 """`tapmesh office` in a thread of this process, and a client that fills in its forms as a browser would."""
 
 import re
+import ssl
 import threading
 import time
 from contextlib import closing, contextmanager
@@ -58,7 +59,10 @@ class OfficeBrowser:
     def __init__(self, address, office=None):
         self.origin, _, self.token = address.partition("/#")
         self.office = office
-        self.http = httpx2.Client(base_url=self.origin, follow_redirects=True, timeout=DEADLINE_S, trust_env=False)
+        no_roots = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # They are slow to load, and the office uses plain HTTP.
+        self.http = httpx2.Client(
+            base_url=self.origin, follow_redirects=True, timeout=DEADLINE_S, trust_env=False, verify=no_roots
+        )
         self.post("/sign-in", {"token": self.token})
 
     def close(self):
