@@ -149,11 +149,14 @@ def still_page(
         page.call("Page.enable")
         source = f"{READER} answers = {json.dumps(answers)}; try {{ {kept} }} catch {{}}"
         page.call("Page.addScriptToEvaluateOnNewDocument", source=source)
-        page.call("Page.navigate", url=f"http://127.0.0.1:{server.server_port}/#key")
+        origin = f"http://127.0.0.1:{server.server_port}"  # An earlier test in this browser may have had the same port.
+        page.call("Storage.clearDataForOrigin", origin=origin, storageTypes="local_storage")
+        page.call("Page.navigate", url=f"{origin}/#key")
         page.until("document.querySelector('.clock').textContent === '22:47'")
         made = StillPage(page, texts)
         made.says(Panel(Light.PLAIN, "READY", attendee="Tap your wristband.", choices=(*may, Choice.VOID)))
         yield made
+        browser.call("Target.closeTarget", targetId=page.call("Target.getTargetInfo")["targetInfo"]["targetId"])
     finally:
         server.shutdown()
         server.server_close()

@@ -62,9 +62,9 @@ PANELS: Final = (
 )
 
 
-@pytest.fixture
-def browser(require_program: Callable[[str], str], tmp_path: Path) -> Iterator[Chromium]:
-    with Chromium(require_program("chromium"), tmp_path / "profile") as started:
+@pytest.fixture(scope="module")
+def browser(require_program: Callable[[str], str], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Chromium]:
+    with Chromium(require_program("chromium"), tmp_path_factory.mktemp("profile")) as started:
         yield started
 
 
