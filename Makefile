@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment demo test test-full coverage durations check check-js bench pictures soak mutants requirements package lock clean
+.PHONY: help environment play demo test test-full coverage durations check check-js bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -24,6 +24,9 @@ help: ## List the targets
 
 environment:
 	@python=$$(tools/find-python) && "$$python" -m tools.environment
+
+play: environment ## A small festival to play in a browser, until Ctrl-C
+	@$(BIN)/tapmesh demo --play $(ARGS)
 
 demo: environment ## Four bars, a cloned wristband, a courier and idempotent settlement, in about a minute
 	@$(BIN)/tapmesh demo $(ARGS)

@@ -17,7 +17,7 @@ from urllib.parse import quote, urlencode
 
 import trio
 
-from gateway.office.access import Access, is_own_host, is_same_origin
+from gateway.office.access import Access
 from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form
 from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
 from gateway.office.jobs import Failed, Job, Jobs, Preview
@@ -28,6 +28,7 @@ from mesh.limits import DASHBOARD_CONNECTIONS_MAX, WORKBOOK_BYTES_MAX
 from mesh.shell.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response
+from mesh.web.origin import is_own_host, is_same_origin
 from mesh.web.pages import PAGE_HEADERS, load_files
 from mesh.web.server import serve_client
 

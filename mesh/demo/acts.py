@@ -6,8 +6,7 @@ The final figures come from the devices' databases (:mod:`mesh.demo.figures`), n
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -15,8 +14,9 @@ from typing import Any, Final
 import trio
 
 from mesh.demo.event import LOOPBACK, NORTH, SOUTH, DemoEvent, DemoReader, DemoWristband, format_money
-from mesh.demo.phone import PHONE_S_MAX, ZoneProxy, browse, find_browser
-from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup, event, run
+from mesh.demo.phone import PHONE_S_MAX, browse, find_browser
+from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup, event, present_wristband, run
+from mesh.demo.relay import Route, listen
 from mesh.demo.stage import Stage
 from mesh.shell.service.night import read_night
 from mesh.web.qr import qr_text
@@ -52,13 +52,12 @@ class CloneDemo:
     stage: Stage
     children: ProcessGroup
     with_courier: bool
-    proxy: ZoneProxy | None = None
-    """Set if a phone carries the logs instead of a courier device."""
-    waits_for_phone: bool = False
-    """True if a person is watching who could scan the QR code."""
+    phone_at: str | None = None
+    """The local address to which a phone connects, if one carries the logs. On loopback, a browser stands in."""
     keyed: bool = False
     observed: DemoObservations = field(default_factory=DemoObservations)
     readers: dict[str, ChildProcess] = field(default_factory=dict)
+    _phone_route: Route = field(default_factory=Route)
     _price_index: int = 0
 
     def next_price(self) -> int:
@@ -68,7 +67,7 @@ class CloneDemo:
     async def open_bars(self) -> None:
         """Start four bars and a top-up station in two zones, top up the wristbands and make a few sales."""
         self.stage.act("1. Four bars sell in two disconnected zones, without a server")
-        await self.start_readers()
+        await self._start_readers()
         self.stage.narrate("North: Till, Bar A and Bar B sync with each other. South: Bar C and Bar D.")
         for wristband in self.event.wristbands:
             await self.tap("Till", wristband.image, "topup", wristband.top_up_minor)
@@ -79,7 +78,7 @@ class CloneDemo:
             await self.tap(bar, wristband.image, "sale", price)
             self.stage.narrate(f"{bar} approves {format_money(price)} from {wristband.name}.")
 
-    async def start_readers(self) -> None:
+    async def _start_readers(self) -> None:
         """Start all readers, and wait until those in each zone have synced."""
         async with trio.open_nursery() as nursery:
             for name in READERS:
@@ -89,7 +88,7 @@ class CloneDemo:
                 if other != name:
                     await self.readers[name].expect(event("met", peer=other), f"it synced with {other}")
 
-    async def start_courier(self) -> ChildProcess:
+    async def _start_courier(self) -> ChildProcess:
         """Start the courier in the north, and wait until it has that zone's logs."""
         courier = await self.children.start(
             "Courier",
@@ -105,16 +104,16 @@ class CloneDemo:
         await self._wait_until_synced(courier, self.event.readers_in(NORTH), 0)
         return courier
 
-    async def walk(self, courier: ChildProcess, zone: str) -> None:
+    async def _walk(self, courier: ChildProcess, zone: str) -> None:
         """Move the courier, and wait until it has synced with the readers there."""
         await self._wait_until_synced(courier, self.event.readers_in(zone), await courier.send_line(f"walk {zone}"))
 
-    async def start_gateway(self, *options: str) -> ChildProcess:
+    async def _start_gateway(self) -> ChildProcess:
         """Start the settlement service, and a gateway in the north that forwards to it."""
         service_options = ("--dir", str(self.event.settlement), "--listen", f"{LOOPBACK}:0", "--json")
         service = await self.children.start("Settlement", "settlement", "run", *service_options)
         address = (await service.expect(event("ready"), "it is ready")).fields["address"]
-        options = ("--dir", str(self.event.gateway), "--zone", NORTH, "--upstream", address, *options)
+        options = ("--dir", str(self.event.gateway), "--zone", NORTH, "--upstream", address)
         return await self.children.start("Gateway", "gateway", "run", *options, *self._network_options())
 
     async def _start_reader(self, site: DemoReader) -> None:
@@ -124,7 +123,7 @@ class CloneDemo:
         await child.expect(event("ready"), "it is ready")
 
     def _network_options(self) -> tuple[str, ...]:
-        return LOOPBACK_OPTIONS if self.proxy is None else ("--phones", f"{LOOPBACK}:0", *LOOPBACK_OPTIONS)
+        return LOOPBACK_OPTIONS if self.phone_at is None else ("--phones", f"{LOOPBACK}:0", *LOOPBACK_OPTIONS)
 
     async def clone_spends(self) -> None:
         """Clone a wristband, then spend the original at Bar A and the clone at Bar C in the other zone."""
@@ -146,18 +145,18 @@ class CloneDemo:
     async def courier_walks(self) -> None:
         """Carry the logs south and back with a courier, so that both bars detect the double spend."""
         self.stage.act("3. A courier carries the logs between the zones")
-        courier = await self.start_courier()
+        courier = await self._start_courier()
         self.stage.narrate("The courier copies the north's logs and walks south.")
-        await self.walk_until_detected(courier, SOUTH, "Bar C")
+        await self._walk_until_detected(courier, SOUTH, "Bar C")
         await self._report_backlog("Bar C", NORTH)
         self.stage.narrate("The courier walks back north with the proof.")
-        await self.walk_until_detected(courier, NORTH, "Bar A")
+        await self._walk_until_detected(courier, NORTH, "Bar A")
 
-    async def walk_until_detected(self, courier: ChildProcess, zone: str, bar: str) -> None:
+    async def _walk_until_detected(self, courier: ChildProcess, zone: str, bar: str) -> None:
         """Move the courier, and wait until `bar` reports the double spend."""
         zone_readers = self.event.readers_in(zone)
         marks = {name: len(self.readers[name].output) for name in zone_readers}
-        await self.walk(courier, zone)
+        await self._walk(courier, zone)
         conflict = await self.readers[bar].expect(event("conflict"), "a wristband was spent twice", since=marks[bar])
         # Measure from the courier's first contact with any reader in the zone, which gossips to the rest.
         met = [
@@ -187,13 +186,15 @@ class CloneDemo:
 
     async def phone_walks(self) -> None:
         """Like :meth:`courier_walks`, but a phone's browser carries the logs as encrypted chunks."""
-        assert self.proxy is not None
+        assert self.phone_at is not None
         self.stage.act("3. A phone carries the logs between the zones")
-        await self._point_proxy_at("Bar A")
-        if not (self.waits_for_phone and await self._wait_for_phone(self.proxy.address)):
+        await self._move_phone_to("Bar A")
+        port = await listen(self.children.nursery, self._phone_route.forward, self.phone_at)
+        address = f"http://{self.phone_at}:{port}/"
+        if self.phone_at == LOOPBACK or not await self._wait_for_phone(address):
             self.stage.narrate("A local browser stands in for the phone.")
             profile = self.event.directory / "browser"
-            self.children.nursery.start_soon(browse, find_browser(), self.proxy.address, profile)
+            self.children.nursery.start_soon(browse, find_browser(), address, profile)
         await self.readers["Bar A"].expect(_PHONE_SYNCED, "a phone took its logs")
         self.stage.narrate("The phone copies the north's logs and moves south.")
         await self._carry_to("Bar C")
@@ -210,14 +211,13 @@ class CloneDemo:
         self.stage.code("")
         return synced is not None
 
-    async def _point_proxy_at(self, name: str) -> None:
-        assert self.proxy is not None
+    async def _move_phone_to(self, name: str) -> None:
         line = await self.readers[name].expect(event("phones"), "it is serving the page for phones")
-        self.proxy.switch_to(line.fields["port"])
+        self._phone_route.switch_to(line.fields["port"])
 
     async def _carry_to(self, bar: str) -> None:
         mark = len(self.readers[bar].output)
-        await self._point_proxy_at(bar)
+        await self._move_phone_to(bar)
         self.observed.contact_at[bar] = trio.current_time()
         conflict = await self.readers[bar].expect(event("conflict"), "a wristband was spent twice", since=mark)
         self._report_double_spend(bar, conflict)
@@ -238,7 +238,7 @@ class CloneDemo:
         """Crash and restart a reader during a tap, then forward all logs twice to show idempotent settlement."""
         self.stage.act("5. A reader crashes, then the gateway comes online")
         await self._power_cut("Bar B", self.event.wristbands[1], self.next_price())
-        gateway = await self.start_gateway()
+        gateway = await self._start_gateway()
         await self._wait_until_synced(gateway, READERS, 0)
         await self._wait_until_forwarded(gateway)
         self.observed.ledger_before_resend = await read_ledger(self.event)
@@ -249,8 +249,8 @@ class CloneDemo:
         line = await gateway.expect(event("resent"), "it sent everything again", since=mark)
         self.observed.resent, self.observed.changed = line.fields["resent"], line.fields["changed"]
         self.stage.narrate(f"It resends them, and {self.observed.changed} are posted twice: settlement is idempotent.")
-        if self.proxy is not None:
-            self.proxy.switch_to(
+        if self.phone_at is not None:
+            self._phone_route.switch_to(
                 (await gateway.expect(event("phones"), "it is serving the page for phones")).fields["port"]
             )
             await gateway.expect(event("arrived"), "it received the phone's entries")
@@ -303,20 +303,8 @@ class CloneDemo:
             mark = await reader.send_line(f"{order} {amount_minor / 100:.2f}")
             return await reader.expect(lambda line: line.event in ("green", "red"), "the tap ended", since=mark)
 
-    @asynccontextmanager
-    async def _present(self, bar: str, image: Path, *options: str) -> AsyncIterator[ChildProcess]:
-        """Present an emulated wristband to a reader for the duration of the block."""
-        site = self.event.readers[bar]
-        chip = await self.children.start(
-            image.stem, "wristband", "run", "--port", str(site.port), "--image", str(image), "--json", *options
-        )
-        await chip.expect(event("ready"), "it is presented to the reader")
-        try:
-            yield chip
-        finally:
-            with trio.CancelScope(shield=True):
-                await chip.stop()
-            self.children.running.remove(chip)
+    def _present(self, bar: str, image: Path, *options: str) -> AbstractAsyncContextManager[ChildProcess]:
+        return present_wristband(self.children, self.event.readers[bar].port, image, *options)
 
 
 async def read_ledger(event: DemoEvent) -> dict[str, Any]:

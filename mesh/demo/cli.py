@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import signal
 import sys
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 
@@ -13,13 +15,15 @@ import trio
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.demo.event import LOOPBACK
+from mesh.demo.festival.server import FestivalServer
+from mesh.demo.festival.site import LEDGER, ZONES
 from mesh.demo.fiscal_play import PANELS as FISCAL_PANELS
 from mesh.demo.fiscal_play import play_day
 from mesh.demo.phone import local_address
 from mesh.demo.play import PANELS, last_line, play_demo, raise_for_failures
 from mesh.demo.processes import DemoFailed
-from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage
-from mesh.demo.watch import watch_demo
+from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage, open_stage
+from mesh.demo.watch import play_script
 from mesh.shell.system.output import Output
 
 
@@ -33,7 +37,8 @@ from mesh.shell.system.output import Output
     "--fiscal", is_flag=True, help="Run the fiscal demo instead: French tax reporting through a day-long outage."
 )
 @click.option("--keyed", is_flag=True, help="Use keyed wristbands, so that the clone is declined at its first tap.")
-@click.option("--watch", is_flag=True, help="Keep the venue running with its dashboard and office, until Ctrl-C.")
+@click.option("--play", is_flag=True, help="Run a small festival that you play in a browser, until Ctrl-C.")
+@click.option("--watch", is_flag=True, help="Run that festival with a script as its player, until Ctrl-C.")
 @click.option("--verbose", "-v", is_flag=True, help="Also show each process's log; on a terminal, as live panels.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @click.option(
@@ -50,6 +55,7 @@ def demo(  # noqa: PLR0913 - one parameter per option
     phone: bool,
     fiscal: bool,
     keyed: bool,
+    play: bool,
     watch: bool,
     verbose: bool,
     as_json: bool,
@@ -59,21 +65,14 @@ def demo(  # noqa: PLR0913 - one parameter per option
     Runs four bars, a courier, a gateway and a settlement service. Writes the double-spend proof to case.cbor and the
     root certificate that verifies it to venue.pem. The exit code is 0 only if every check passes.
     """
-    panels = FISCAL_PANELS if fiscal else PANELS
+    _require_one_mode(play=play, keyed=keyed, watch=watch, fiscal=fiscal, phone=phone, no_courier=no_courier)
+    panels = FISCAL_PANELS if fiscal else (*ZONES, LEDGER) if play or watch else PANELS
     stage: Stage = (
         SilentStage() if as_json else PanelStage(panels) if verbose and sys.stdout.isatty() else LineStage(verbose)
     )
-    if fiscal and (phone or no_courier):
-        raise click.UsageError("--fiscal cannot be combined with --phone or --no-courier")
-    if phone and no_courier:
-        raise click.UsageError("--phone and --no-courier cannot be combined")
-    if watch and (fiscal or phone or no_courier):
-        raise click.UsageError("--watch cannot be combined with --fiscal, --phone or --no-courier")
-    if keyed and (fiscal or phone or no_courier or watch):
-        raise click.UsageError("--keyed cannot be combined with --fiscal, --phone, --no-courier or --watch")
-    if watch:
-        with exit_on_error():
-            trio.run(watch_demo, seed, stage, Output(as_json))
+    if play or watch:
+        with exit_on_error(), open_stage(stage):
+            trio.run(_until_signal, partial(_run_festival, seed, stage, Output(as_json), is_scripted=watch))
         return
     if fiscal:
         _run_fiscal_demo(seed, stage, as_json=as_json)
@@ -96,6 +95,34 @@ def demo(  # noqa: PLR0913 - one parameter per option
                 echo(f"Proof of the double spend: {out / 'case.cbor'}, verifiable with {out / 'venue.pem'} alone.")
             echo(last_line(result.figures))
         raise_for_failures(result)
+
+
+def _require_one_mode(**modes: bool) -> None:
+    chosen = [f"--{name.replace('_', '-')}" for name, is_chosen in modes.items() if is_chosen]
+    if len(chosen) > 1:
+        raise click.UsageError(f"{chosen[0]} cannot be combined with {' or '.join(chosen[1:])}")
+
+
+async def _until_signal(work: Callable[[], Awaitable[None]]) -> None:
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(work)
+            await anext(signals)
+            nursery.cancel_scope.cancel()
+
+
+async def _run_festival(seed: int, stage: Stage, output: Output, *, is_scripted: bool) -> None:
+    stage.act("Starting a till, two bars, a gateway, the ledger and the office...")
+    server = FestivalServer(seed, stage, is_scripted=is_scripted)
+    async with trio.open_nursery() as nursery:
+        address = await nursery.start(server.run)
+        assert server.festival is not None
+        if is_scripted:
+            await play_script(server.festival, address, stage, output)
+        else:
+            output.emit("festival", None, address=address, directory=str(server.festival.programs.site))
+            stage.act(f"Open {address}")
+            stage.narrate("Ctrl-C stops the festival, and deletes its data.")
 
 
 def _run_fiscal_demo(seed: int, stage: Stage, *, as_json: bool) -> None:

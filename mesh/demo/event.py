@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import socket
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -112,22 +113,31 @@ async def set_up(event: DemoEvent, *, keyed: bool = False) -> None:
         for wristband in event.wristbands:
             chip = ("--chip", "ntag424") if keyed else ("--serial", wristband.serial)
             nursery.start_soon(run, "wristband", "new", str(wristband.image), *chip)
-        await _enrol_devices(event, Path(venue))
+        devices = _devices(event)
+        await enrol_devices(Path(venue), devices)
+        await load_devices(Path(venue), (directory for directory, _ in devices.values()))
 
 
-async def _enrol_devices(event: DemoEvent, venue: Path) -> None:
-    """Do the work of `venue enrol` and `device load` in this process, which saves two process starts per device."""
-    devices = {reader.name: (reader.directory, {Role.READER}) for reader in event.readers.values()} | {
+def _devices(event: DemoEvent) -> dict[str, tuple[Path, set[Role]]]:
+    return {reader.name: (reader.directory, {Role.READER}) for reader in event.readers.values()} | {
         "Till": (event.readers["Till"].directory, {Role.READER, Role.TILL}),
         "Courier": (event.courier, {Role.COURIER}),
         "Gateway": (event.gateway, {Role.GATEWAY}),
         "Settlement": (event.settlement, {Role.SETTLEMENT}),
     }
+
+
+async def enrol_devices(venue: Path, devices: Mapping[str, tuple[Path, set[Role]]]) -> None:
+    """Do the work of `venue enrol` in this process, which saves a process start per device."""
     for name, (directory, roles) in devices.items():
         _, response = await enrol(venue, make_device(directory, name), frozenset(roles))
         accept_response(directory, response)
+
+
+async def load_devices(venue: Path, directories: Iterable[Path]) -> None:
+    """Give devices everything that the office has signed, as `device load` does."""
     batches = await build_bootstrap(venue)
-    for directory, _ in devices.values():
+    for directory in directories:
         import_bootstrap(load_identity(directory), batches)
 
 

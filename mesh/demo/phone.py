@@ -1,4 +1,4 @@
-"""A phone courier for the demo. A TCP proxy switches between zones to simulate walking.
+"""A phone courier for the demo. A TCP relay switches between zones to simulate walking.
 
 Browser storage is per origin, so all zones must share one address. Headless Chromium stands in for a missing phone.
 """
@@ -9,8 +9,6 @@ import os
 import shutil
 import socket
 import subprocess
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -25,7 +23,6 @@ PHONE_S_MAX: Final = 60.0
 """Time to scan the QR code before the demo falls back to a local browser."""
 _ROUTE_PROBE: Final = ("192.0.2.1", 9)
 """Connecting a UDP socket to this address selects the local address without sending anything."""
-_COPY_BYTES: Final = 64 * 1024
 
 
 def local_address() -> str:
@@ -37,58 +34,6 @@ def local_address() -> str:
             return LOOPBACK
         address: str = probe.getsockname()[0]
         return address
-
-
-class ZoneProxy:
-    """A TCP proxy with a fixed address and a switchable loopback target."""
-
-    def __init__(self, listeners: list[trio.SocketListener]) -> None:
-        self._listeners = listeners
-        self._port: int | None = None
-        self._connections: set[trio.CancelScope] = set()
-        host, port = listeners[0].socket.getsockname()[:2]
-        self.address = f"http://{host}:{port}/"
-
-    def switch_to(self, port: int | None) -> None:
-        """Forward new connections to `port` and drop the existing ones."""
-        self._port = port
-        for scope in tuple(self._connections):
-            scope.cancel()
-
-    async def run(self) -> None:
-        await trio.serve_listeners(self._forward, self._listeners)
-
-    async def _forward(self, client: trio.SocketStream) -> None:
-        with trio.CancelScope() as scope, suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
-            self._connections.add(scope)
-            try:
-                async with client:
-                    if self._port is not None:
-                        await self._connect(client, self._port, scope)
-            finally:
-                self._connections.remove(scope)
-
-    async def _connect(self, client: trio.SocketStream, port: int, scope: trio.CancelScope) -> None:
-        async with await trio.open_tcp_stream(LOOPBACK, port) as upstream, trio.open_nursery() as nursery:
-            nursery.start_soon(_copy, client, upstream, scope)
-            nursery.start_soon(_copy, upstream, client, scope)
-
-
-async def _copy(source: trio.SocketStream, sink: trio.SocketStream, scope: trio.CancelScope) -> None:
-    with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-        while data := await source.receive_some(_COPY_BYTES):
-            await sink.send_all(data)
-    scope.cancel()
-
-
-@asynccontextmanager
-async def open_proxy(host: str) -> AsyncIterator[ZoneProxy]:
-    """Run a proxy on a free port of `host` for the duration of the block."""
-    proxy = ZoneProxy(await trio.open_tcp_listeners(0, host=host))
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(proxy.run)
-        yield proxy
-        nursery.cancel_scope.cancel()
 
 
 def find_browser() -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -13,15 +13,15 @@ from typing import Any
 import trio
 
 from mesh.demo.acts import READERS, CloneDemo, read_ledger
-from mesh.demo.event import LOOPBACK, DemoEvent, format_money, plan_event, set_up
+from mesh.demo.event import DemoEvent, format_money, plan_event, set_up
 from mesh.demo.figures import count_lost_entries, double_spends, export_proofs, read_reader_logs, read_replica_digest
 from mesh.demo.keyed_acts import clone_fails, original_pays, phone_fails
-from mesh.demo.phone import open_proxy
-from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup
+from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, open_processes
 from mesh.demo.stage import Stage, open_stage
 from mesh.views.wristbands.number import wristband_number
 
 _COLOURS = {"green": "green", "red": "red", "amber": "yellow", "conflict": "red"}
+_SERVICES = ("Courier", "Gateway", "Settlement", "Ledger")
 PANELS = (*READERS, "Courier", "Gateway", "Settlement")
 
 
@@ -42,16 +42,15 @@ async def play_demo(
 
     With `phone_at`, a phone connects to that local address and replaces the courier. On loopback, a browser stands in.
     """
-    async with create_event(seed, stage, keyed=keyed) as event:
-        async with open_processes(stage) as children:
-            demo = CloneDemo(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK, keyed=keyed)
-            async with open_proxy(phone_at) if phone_at else nullcontext() as demo.proxy:
-                await _run_acts(demo)
+    async with _create_event(seed, stage, keyed=keyed) as event:
+        async with open_processes(partial(show_line, stage)) as children:
+            demo = CloneDemo(event, stage, children, with_courier, phone_at, keyed)
+            await _run_acts(demo)
         return await _evaluate(demo)
 
 
 @asynccontextmanager
-async def create_event(seed: int, stage: Stage, *, keyed: bool = False) -> AsyncIterator[DemoEvent]:
+async def _create_event(seed: int, stage: Stage, *, keyed: bool = False) -> AsyncIterator[DemoEvent]:
     """Create the venue in a temporary directory, which is deleted after the block."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
         event = plan_event(Path(scratch), seed)
@@ -61,18 +60,6 @@ async def create_event(seed: int, stage: Stage, *, keyed: bool = False) -> Async
         if keyed:
             stage.narrate("Keyed wristbands are on: the till writes the event's keys to each at its first top-up.")
         yield event
-
-
-@asynccontextmanager
-async def open_processes(stage: Stage) -> AsyncIterator[ProcessGroup]:
-    """Yield a group whose output goes to `stage`, and whose processes are stopped after the block."""
-    async with trio.open_nursery() as nursery:
-        children = ProcessGroup(nursery, partial(_show, stage))
-        try:
-            yield children
-        finally:
-            await children.stop_all()
-        nursery.cancel_scope.cancel()
 
 
 async def _run_acts(demo: CloneDemo) -> None:
@@ -85,20 +72,15 @@ async def _run_acts(demo: CloneDemo) -> None:
     if demo.keyed:
         acts[1:3] = (partial(act, demo) for act in (clone_fails, phone_fails, original_pays))
     elif demo.with_courier:
-        acts.insert(2, demo.courier_walks if demo.proxy is None else demo.phone_walks)
+        acts.insert(2, demo.courier_walks if demo.phone_at is None else demo.phone_walks)
     for act in acts:
         await act()
         await trio.sleep(demo.stage.pause_s)
 
 
-def _show(stage: Stage, child: ChildProcess, line: OutputLine) -> None:
+def show_line(stage: Stage, child: ChildProcess, line: OutputLine) -> None:
     """Show a process's event in its panel."""
-    if child.name in READERS:
-        text = _reader_line(line)
-    elif child.name in PANELS:
-        text = _other_line(line)
-    else:
-        text = None
+    text = _other_line(line) if child.name in _SERVICES else _reader_line(line)
     if text is not None:
         stage.screen(child.name, text, _COLOURS.get(line.event, "cyan"))
 

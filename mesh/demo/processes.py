@@ -7,7 +7,8 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -15,7 +16,13 @@ from typing import Any, Final
 import trio
 
 from mesh.errors import TapmeshError
-from mesh.shell.service.settings import STATE_VARIABLE
+from mesh.shell.service.settings import (
+    DIRECTORY_VARIABLE,
+    MACHINE_FILE_VARIABLE,
+    SETTING_SPECS,
+    STATE_VARIABLE,
+    VENUE_VARIABLE,
+)
 
 WAIT_S_MAX: Final = 120.0
 """Timeout for any expected event, generous enough for a busy machine."""
@@ -155,7 +162,7 @@ class ProcessGroup:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             cwd=self.cwd,
-            env={**os.environ, "no_proxy": "*"},  # The demo stays on this machine.
+            env=_environment(),
         )
         child = ChildProcess(name, process, self._on_line)
         self.running.append(child)
@@ -177,15 +184,47 @@ class ProcessGroup:
         self.running.clear()
 
 
+@asynccontextmanager
+async def open_processes(listener: Callable[[ChildProcess, OutputLine], None]) -> AsyncIterator[ProcessGroup]:
+    """Yield a group whose processes and tasks are stopped after the block."""
+    async with trio.open_nursery() as nursery:
+        children = ProcessGroup(nursery, listener)
+        try:
+            yield children
+        finally:
+            await children.stop_all()
+        nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def present_wristband(group: ProcessGroup, port: int, image: Path, *options: str) -> AsyncIterator[ChildProcess]:
+    """Present an emulated wristband to the reader that polls `port`, for the duration of the block."""
+    arguments = ("--port", str(port), "--image", str(image), "--json", *options)
+    chip = await group.start(image.stem, "wristband", "run", *arguments)
+    try:
+        await chip.expect(event("ready"), "it is presented to the reader")
+        yield chip
+    finally:
+        with trio.CancelScope(shield=True):
+            await chip.stop()
+        group.running.remove(chip)
+
+
+def _environment() -> dict[str, str]:
+    """Keep a demo on this machine, and apart from its real event: it inherits no settings and saves no default."""
+    settings = {DIRECTORY_VARIABLE, VENUE_VARIABLE, *(spec.variable for spec in SETTING_SPECS)}
+    inherited = {name: value for name, value in os.environ.items() if name not in settings}
+    return inherited | {"no_proxy": "*", MACHINE_FILE_VARIABLE: "/nonexistent/device.toml", STATE_VARIABLE: os.devnull}
+
+
 def command_line(*arguments: str, module: str = "mesh") -> list[str]:
     return [sys.executable, "-m", module, *arguments]
 
 
 async def run(*arguments: str) -> str:
     """Run a tapmesh command to completion and return its output, or raise :class:`DemoFailed` with its error."""
-    environment = {**os.environ, STATE_VARIABLE: os.devnull}  # The demo's event must not become the user's default.
     result = await trio.run_process(
-        command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=environment
+        command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=_environment()
     )
     if result.returncode != 0:
         stderr = result.stderr.decode("utf-8", "replace").strip()

@@ -1,161 +1,136 @@
-"""`tapmesh demo --watch`: the clone demo's venue with its dashboard and office, repeating one story until stopped.
-
-The dashboard runs beside the gateway in the north. The south's logs reach it by courier alone.
-"""
+"""`tapmesh demo --watch`: a script that plays the festival's guide again and again."""
 
 from __future__ import annotations
 
 import itertools
 import json
-import signal
 from dataclasses import dataclass
-from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import trio
 
-from mesh.demo.acts import CloneDemo
-from mesh.demo.event import LOOPBACK, NORTH, SOUTH, format_money
-from mesh.demo.play import create_event, open_processes
-from mesh.demo.processes import ChildProcess, DemoFailed, event, run
+from mesh.demo.event import SOUTH, format_money
+from mesh.demo.festival.counters import Wristband
+from mesh.demo.festival.festival import Festival
+from mesh.demo.festival.programs import DASHBOARD
+from mesh.demo.festival.site import BEACH_BAR, COURIER, GATEWAY, MAIN_BAR, OFFICE, TILL, ZONES, directory_of
+from mesh.demo.processes import DemoFailed, run
 from mesh.demo.stage import Stage
 from mesh.shell.system.output import Output
 
 STEP_S: Final = 4.5
-"""The time between two sales, in which the dashboard shows the first."""
-_TOP_UP_MINOR: Final = 7500
-"""Enough for a guest's nine sales at the highest price."""
+"""The time between two actions, in which the pages show the first."""
 
 
-async def watch_demo(seed: int, stage: Stage, output: Output) -> None:
-    """Run until Ctrl-C or a request to terminate. `output` receives the events for `--json`."""
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(_play, seed, stage, output)
-            await anext(signals)
-            nursery.cancel_scope.cancel()
-
-
-async def _play(seed: int, stage: Stage, output: Output) -> None:
-    async with create_event(seed, stage) as venue, open_processes(stage) as children:
-        demo = CloneDemo(venue, stage, children, with_courier=True)
-        await demo.start_readers()
-        north = await _north_only_options(demo)
-        courier = await _open_venue(demo, north)
-        dashboard = await children.start(
-            "Dashboard", "dashboard", str(venue.gateway), "--listen", f"{LOOPBACK}:0", "--json"
-        )
-        address = (await dashboard.expect(event("ready"), "it is ready")).fields["address"]
-        output.emit("dashboard", None, address=address, directory=str(venue.gateway))
-        stage.act(f"Open the dashboard: {address}")
-        office = await children.start(
-            "Office", "office", *_office_options(demo), *north, "--port", "0", "--join-port", "0", "--json"
-        )
-        office_address = (await office.expect(event("ready"), "it is ready")).fields["address"]
-        output.emit("office", None, address=office_address)
-        stage.act(f"Open the office: {office_address}")
-        stage.narrate(f"For the same report as text, run: tapmesh night {venue.gateway}")
-        for number in itertools.count(1):
-            await _Round(demo, courier, north, output, number).play()
-            children.discard_output()
-            stage.act(f"The demo repeats until Ctrl-C. Dashboard: {address}")
-            stage.act(f"Office: {office_address}")
-
-
-def _office_options(demo: CloneDemo) -> tuple[str, ...]:
-    return "--venue", str(demo.event.directory / "venue"), "--interface", LOOPBACK
-
-
-async def _north_only_options(demo: CloneDemo) -> list[str]:
-    """Return the options that confine a gateway or the office, which would link to any zone, to the north."""
-    options = ["--no-mdns"]
-    for name in demo.event.readers_in(NORTH):
-        ready = await demo.readers[name].expect(event("ready"), "it is ready")
-        options += "--peer", f"{LOOPBACK}:{ready.fields['port']}"
-    return options
-
-
-async def _open_venue(demo: CloneDemo, north: list[str]) -> ChildProcess:
-    """Start the gateway and the courier. Return the courier after it has introduced the south to the gateway."""
-    await demo.start_gateway(*north)
-    demo.stage.narrate("North: Till, Bar A, Bar B and the gateway. South: Bar C and Bar D.")
-    courier = await demo.start_courier()
-    await demo.walk(courier, SOUTH)
-    await trio.sleep(STEP_S)
-    await demo.walk(courier, NORTH)
-    return courier
+async def play_script(festival: Festival, address: str, stage: Stage, output: Output) -> None:
+    """Play until cancelled. `address` is the festival's page, and `output` receives the events for `--json`."""
+    pages, gateway = festival.programs.pages, directory_of(festival.programs.site, GATEWAY)
+    output.emit("dashboard", None, address=pages[DASHBOARD], directory=str(gateway))
+    output.emit("office", None, address=pages[OFFICE])
+    output.emit("festival", None, address=address)
+    for number in itertools.count(1):
+        stage.act(f"The demo repeats until Ctrl-C. Watch it: {address}")
+        stage.narrate(f"Dashboard: {pages[DASHBOARD]}")
+        stage.narrate(f"Office: {pages[OFFICE]}")
+        await _Round(festival, stage, output, number).play()
+        festival.programs.group.discard_output()
 
 
 @dataclass(frozen=True, slots=True)
 class _Round:
     """One telling of the story, with new wristbands."""
 
-    demo: CloneDemo
-    courier: ChildProcess
-    north: list[str]
+    festival: Festival
+    stage: Stage
     output: Output
     number: int
 
     async def play(self) -> None:
-        guest, original, clone = (self._image(name) for name in ("guest", "original", "clone"))
+        self.festival.tray.clear()
+        guest, original = self.festival.tray.add(), self.festival.tray.add()
         await self._partition(guest, original)
-        await self._clone(original, clone)
-        await self._walk(guest)
-        await self._catch(guest, clone)
-        for image in (guest, original, clone):
-            image.unlink()
+        clone = await self._clone(original)
+        await self._carry(guest, clone)
+        await self._catch(clone)
+        await self._settle()
 
-    def _image(self, name: str) -> Path:
-        return self.demo.event.directory / f"{name}-{self.number}.json"
-
-    async def _partition(self, guest: Path, original: Path) -> None:
+    async def _partition(self, guest: Wristband, original: Wristband) -> None:
         self._begin("partition", "1. The south is cut off, and keeps selling")
-        for image in (guest, original):
-            await run("wristband", "new", str(image), "--chip", "ntag213")
-            await self.demo.tap("Till", image, "topup", _TOP_UP_MINOR)
-        self.demo.stage.narrate("Sales in the north reach the ledger at once. The south soon shows as silent.")
-        await self._sell(guest, "Bar A", "Bar C", "Bar B", "Bar D")
+        for wristband in (guest, original):
+            await self._pay(TILL, "topup 50", wristband)
+        await self._pay(MAIN_BAR, "order 2 lager, pretzel", guest)
+        self.festival.network.set_connected(SOUTH, False)
+        self.stage.narrate("The south loses its network, and soon shows as silent.")
+        await self._pay(BEACH_BAR, "order spritz, water", guest)
+
+    async def _clone(self, original: Wristband) -> Wristband:
+        self._begin("clone", "2. A wristband is cloned")
+        clone = await self.festival.tray.clone(original)
+        await self._pay(MAIN_BAR, "order pale ale", original)
+        await self._pay(BEACH_BAR, "order mojito", clone)
+        self.stage.narrate("Original and clone both paid: neither zone has the other's logs.")
+        return clone
+
+    async def _carry(self, guest: Wristband, clone: Wristband) -> None:
+        self._begin("walk", "3. The courier walks south with the north's logs")
+        await self._walk(BEACH_BAR, clone)
+        await self._pay(MAIN_BAR, "order cola", guest)
+        await self._pay(BEACH_BAR, "order nachos", guest)
+        await self._resolve_earlier_cases()
+
+    async def _catch(self, clone: Wristband) -> None:
+        self._begin("return", "4. The courier returns, and the dashboard shows the clone")
+        await self._walk(MAIN_BAR, clone)
+        if (await self._tap(BEACH_BAR, "order spritz", clone)).get("reason") != "held":
+            raise DemoFailed(f"{BEACH_BAR} did not decline the clone as blocked")
+        self.stage.narrate(f"The clone is DECLINED at {BEACH_BAR}, still offline.")
+        self.output.emit("caught", None, round=self.number)
+        await trio.sleep(3 * STEP_S)
+        await self.festival.counters[BEACH_BAR].type("cancel")
+
+    async def _settle(self) -> None:
+        self.stage.act("5. The network returns, and the gateway resends everything")
+        self.festival.network.set_connected(SOUTH, True)
+        await self.festival.resend()
+        if (resend := self.festival.last_resend) is None or not resend.is_unchanged:
+            raise DemoFailed("resending changed the ledger")
+        self.stage.narrate(f"{resend.resent} entries are resent, and the ledger is unchanged.")
+        await trio.sleep(2 * STEP_S)
 
     async def _resolve_earlier_cases(self) -> None:
-        venue = self.demo.event
-        for case in json.loads(await run("cases", "list", "--dir", str(venue.gateway), "--json"))["cases"]:
+        programs = self.festival.programs
+        listed = await run("cases", "list", "--dir", str(directory_of(programs.site, GATEWAY)), "--json")
+        for case in json.loads(listed)["cases"]:
             if case["resolution"] is None:
-                options = (*_office_options(self.demo), *self.north)
-                await run("cases", "resolve", case["id"], "credit", "--keep", "Bar A", *options)
-                self.demo.stage.narrate("A manager resolves the previous case, and credits the guest.")
+                await run("cases", "resolve", case["id"], "credit", "--keep", MAIN_BAR, *programs.office_options())
+                self.stage.narrate("A manager resolves the previous case, and credits the guest.")
 
-    async def _clone(self, original: Path, clone: Path) -> None:
-        self._begin("clone", "2. A wristband is cloned")
-        await run("wristband", "clone", str(original), str(clone))
-        await self._sell(original, "Bar A")
-        await self._sell(clone, "Bar C")
-        self.demo.stage.narrate("Original and clone both paid: neither zone has the other's logs.")
+    async def _walk(self, bar: str, clone: Wristband) -> None:
+        festival, here = self.festival, self.festival.network.courier_at
+        await festival.until(lambda: festival.observed.has_all(COURIER, here), "the courier to sync")
+        festival.network.walk(bar)
+        await festival.programs.children[COURIER].send_line(f"walk {ZONES[bar]}")
+        await festival.until(lambda: bar in festival.informed_bars(clone), f"{bar} to detect the double spend")
+        self.stage.narrate(f"{bar} detects a DOUBLE SPEND, and blocks the wristband.")
+        await trio.sleep(STEP_S)
 
-    async def _walk(self, guest: Path) -> None:
-        self._begin("walk", "3. The courier walks south, out of the gateway's range")
-        await self.demo.walk_until_detected(self.courier, SOUTH, "Bar C")
-        await self._sell(guest, "Bar B", "Bar D", "Bar A", "Bar C")
-        await self._resolve_earlier_cases()
-        await trio.sleep(3 * STEP_S)  # The north reports the courier's absence only with its next heartbeats.
+    async def _pay(self, register: str, order: str, wristband: Wristband) -> None:
+        verdict = await self._tap(register, order, wristband)
+        if verdict["event"] != "green":
+            raise DemoFailed(f"{register} declined '{order}': {verdict.get('staff')}")
+        self.stage.narrate(f"{register} approves {format_money(verdict['amount_minor'])}.")
+        await trio.sleep(STEP_S)
 
-    async def _catch(self, guest: Path, clone: Path) -> None:
-        self._begin("return", "4. The courier returns, and the dashboard shows the clone")
-        await self.demo.walk_until_detected(self.courier, NORTH, "Bar A")
-        line = await self.demo.try_tap("Bar D", clone, "sale", self.demo.next_price())
-        if line.fields.get("reason") != "held":
-            raise DemoFailed("Bar D did not decline the clone as blocked")
-        self.demo.stage.narrate("The clone is DECLINED at Bar D, still offline.")
-        self.output.emit("caught", None, round=self.number)
-        await self._sell(guest, "Bar B")
-        await trio.sleep(3 * STEP_S)
+    async def _tap(self, register: str, order: str, wristband: Wristband) -> dict[str, Any]:
+        counter = self.festival.counters[register]
+        if not await counter.order(order):
+            raise DemoFailed(f"{register} did not accept '{order}'")
+        await trio.sleep(STEP_S / 3)
+        await self.festival.tray.tap(wristband, counter)
+        if wristband.verdict is None:
+            raise DemoFailed(f"{register} did not respond to a wristband")
+        return wristband.verdict.fields
 
     def _begin(self, step: str, title: str) -> None:
         self.output.emit("step", None, round=self.number, step=step)
-        self.demo.stage.act(title)
-
-    async def _sell(self, image: Path, *bars: str) -> None:
-        for bar in bars:
-            price = self.demo.next_price()
-            await self.demo.tap(bar, image, "sale", price)
-            self.demo.stage.narrate(f"{bar} approves {format_money(price)}.")
-            await trio.sleep(STEP_S)
+        self.stage.act(title)

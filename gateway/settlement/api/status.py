@@ -7,6 +7,7 @@ from pathlib import Path
 
 import trio
 
+from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.state import ServiceState
@@ -79,7 +80,12 @@ def _list(contacts: Mapping[int, int]) -> Json:
 
 def _summarise(store: VenueLedger, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     totals = store.totals(scan=False)
-    ledger: Json = {"epoch": store.epoch.hex(), **ledger_counts(totals), "balanced": totals.balanced}
+    ledger: Json = {
+        "epoch": store.epoch.hex(),
+        **ledger_counts(totals),
+        "sales_minor": -totals.accounts[Account.VENUE_SALES],
+        "balanced": totals.balanced,
+    }
     return ledger, list(ledger_alerts(store, certificate, balanced=totals.balanced))
 
 

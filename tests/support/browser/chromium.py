@@ -86,11 +86,11 @@ class Chromium:
             result: dict[str, Any] = response["result"]
             return result
 
-    def open(self, address: str, width: int = 1280, height: int = 800) -> Page:
+    def open(self, address: str, width: int = 1280, height: int = 800, *, kind: type[Page] | None = None) -> Page:
         """Open a tab of this size in CSS pixels, and start loading `address`."""
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
-        page = Page(self, session)
+        page = (kind or Page)(self, session)
         page.size(width, height)
         page.navigate(address)
         return page

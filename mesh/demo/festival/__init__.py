@@ -1,0 +1,1 @@
+"""`tapmesh demo --play`: a small festival of real programs, with one page to play it. Start with :mod:`.festival`."""

@@ -1,0 +1,127 @@
+"""The place in front of each register, where one guest at a time orders and taps."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from mesh.demo.festival.programs import Power, Programs, antenna_port
+from mesh.demo.processes import LineMatcher, OutputLine, event, present_wristband
+
+ATTENDED_S: Final = 20.0
+"""How long the crowd stays away from a register after the visitor has used it."""
+_RESPONSE_S_MAX: Final = 20.0
+"""Longer than an online check that gets no response."""
+_REMOVAL_S: Final = 0.25
+"""A reader needs a few empty polls to see that a wristband has left."""
+_TORN_AFTER_BYTES: Final = 6
+_VERDICTS: Final = frozenset({"green", "red", "amber", "balance", "objection", "not_ours"})
+_REJECTIONS: Final = frozenset({"held", "older_state", "copy", "replaced"})
+_ASKS_FOR_TAP: Final = frozenset({"armed", "still_armed", "hold_again", "unfinished_at_start", "another_wristband"})
+_KEEP_HOLDING: Final = frozenset({"armed", "void_armed", "check_needed", "check_answered", "check_unanswered"})
+
+
+@dataclass(slots=True)
+class Wristband:
+    """An emulated NTAG213. `card` and `balance_minor` are what a reader last showed."""
+
+    name: str
+    image: Path
+    serial: str
+    card: bytes = b""
+    balance_minor: int | None = None
+    approvals: int = 0
+    approved_at: str = ""
+    is_rejected: bool = False
+    """True if a reader has found it to be a copy, blocked or replaced."""
+    verdict: OutputLine | None = None
+    """The end of its latest tap, or None if the reader did not respond."""
+
+    def record(self, register: str, verdict: OutputLine) -> None:
+        if self.verdict is None or verdict.event != "amber":  # Staff may have cancelled a declined order at once.
+            self.verdict = verdict
+        self.card = bytes.fromhex(verdict.fields.get("card", "")) or self.card
+        self.is_rejected |= verdict.fields.get("reason") in _REJECTIONS
+        if verdict.event in {"green", "balance"}:
+            self.balance_minor = verdict.fields["balance_minor"]
+        if verdict.event == "green":
+            self.approvals, self.approved_at = self.approvals + 1, register
+
+
+@dataclass(slots=True)
+class Counter:
+    """Callers hold `turn` from the order to the last tap."""
+
+    name: str
+    programs: Programs
+    turn: trio.Lock = field(default_factory=trio.Lock)
+    presented: Wristband | None = None
+    _attended_until: float = -math.inf
+
+    @property
+    def has_power(self) -> bool:
+        return self.programs.power[self.name] is Power.ON
+
+    @property
+    def is_attended(self) -> bool:
+        return trio.current_time() < self._attended_until
+
+    @property
+    def asks_for_tap(self) -> bool:
+        """True if the register's latest screen asks for a wristband."""
+        output = self.programs.children[self.name].output
+        line = next((line for line in reversed(output) if line.event in _VERDICTS or line.event == "paid"), None)
+        return line is not None and (line.event == "red" or line.fields.get("notice") in _ASKS_FOR_TAP)
+
+    def attend(self) -> None:
+        self._attended_until = trio.current_time() + ATTENDED_S
+
+    async def is_idle(self) -> bool:
+        """Return True if the register runs, and has neither an open order nor an unfinished tap."""
+        # The status has no last line of its own, so the help marks its end.
+        line = await self._ask("status\nhelp", lambda line: line.event in {"waiting", "unfinished", "help"})
+        return line is not None and line.event == "help"
+
+    async def order(self, command: str) -> bool:
+        """Type an order, and return True if the register now waits for its payment."""
+        line = await self.type(command)
+        return line is not None and event("amber", notice="armed")(line)
+
+    async def type(self, command: str) -> OutputLine | None:
+        """Type a checkout command, and return the response if there is one."""
+        return await self._ask(command, lambda line: line.event in {"amber", "paid", "refused"})
+
+    async def tap(self, wristband: Wristband, *, pull_away: bool = False) -> None:
+        """Hold a wristband to the reader until it responds. With `pull_away`, it leaves in the middle of a write."""
+        wristband.verdict = None
+        if not self.has_power:
+            return
+        reader = self.programs.children[self.name]
+        mark = len(reader.output)
+        options = ["--chip", "ntag213", "--serial", wristband.serial]
+        options += [f"--tear-after={_TORN_AFTER_BYTES}"] if pull_away else []
+        self.presented = wristband
+        async with present_wristband(self.programs.group, antenna_port(self.name), wristband.image, *options):
+            line = await reader.wait_for(_RESPONSE_S_MAX, _is_verdict, since=mark)
+        await trio.sleep(_REMOVAL_S)
+        self.presented = None
+        for verdict in filter(_is_verdict, reader.output[mark:]):
+            wristband.record(self.name, verdict)
+        if line is not None and line.fields.get("notice") == "take_away":
+            await self.tap(wristband, pull_away=pull_away)
+
+    async def _ask(self, command: str, is_response: LineMatcher) -> OutputLine | None:
+        if self.has_power:
+            reader = self.programs.children[self.name]
+            with suppress(trio.BrokenResourceError):
+                return await reader.wait_for(_RESPONSE_S_MAX, is_response, since=await reader.send_line(command))
+        return None
+
+
+def _is_verdict(line: OutputLine) -> bool:
+    return line.event in _VERDICTS and line.fields.get("notice") not in _KEEP_HOLDING

@@ -1,0 +1,82 @@
+"""Other guests, who top up and buy at the same registers whenever the visitor is not using them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Final, NoReturn
+
+import trio
+
+from mesh.demo.festival.counters import Counter, Wristband
+from mesh.demo.festival.site import PRODUCTS, TILL
+from mesh.demo.festival.tray import blank_wristband
+
+ORDERS_MAX: Final = 1000
+"""A forgotten crowd goes home after this many orders, which takes about half an hour."""
+_PAUSE_S: Final = (1.0, 4.0)
+_GUESTS_MAX: Final = 12
+_ITEMS: Final = (1, 1, 1, 2, 2, 3)
+_TOP_UPS: Final = (30, 40, 50, 50, 80)
+_CASH_SHARE: Final = 0.2
+_SPENT_BELOW_MINOR: Final = 1500
+"""Guests with a lower balance go home, and leave it to be claimed."""
+
+
+@dataclass(slots=True)
+class Crowd:
+    site: Path
+    random: Random
+    orders_left: int = 0
+    is_paused: bool = False
+    _guests: list[Wristband] = field(default_factory=list)
+    """Those who have a balance, and are not at a register."""
+    _unfinished: dict[str, Wristband] = field(default_factory=dict)
+    """By register, the guest whose tap a power cut has interrupted."""
+
+    @property
+    def is_present(self) -> bool:
+        return self.orders_left > 0
+
+    def switch(self, is_present: bool) -> None:
+        self.orders_left = ORDERS_MAX if is_present else 0
+
+    async def queue_at(self, counter: Counter) -> NoReturn:
+        while True:
+            await trio.sleep(self.random.uniform(*_PAUSE_S))
+            async with counter.turn:
+                if self.is_present and not (self.is_paused or counter.is_attended) and await counter.is_idle():
+                    await (self._top_up if counter.name == TILL else self._buy)(counter)
+
+    async def resume_at(self, counter: Counter) -> None:
+        """Let the guest who was paying when the power failed tap again, as the restarted register asks."""
+        async with counter.turn:
+            if (guest := self._unfinished.pop(counter.name, None)) is not None:
+                await self._pay(counter, guest)
+
+    async def _top_up(self, counter: Counter) -> None:
+        if len(self._guests) < _GUESTS_MAX and await counter.order(f"topup {self.random.choice(_TOP_UPS)}"):
+            await self._pay(counter, blank_wristband("Guest", self.site, self.random))
+
+    async def _buy(self, counter: Counter) -> None:
+        menu = [product for product in PRODUCTS if product.bar == counter.name]
+        items = self.random.choices(menu, [product.stock for product in menu], k=self.random.choice(_ITEMS))
+        self.orders_left -= 1
+        if not await counter.order("order " + ", ".join(product.name for product in items)):
+            return
+        if self._guests and self.random.random() >= _CASH_SHARE:
+            await self._pay(counter, self._guests.pop(self.random.randrange(len(self._guests))))
+        else:
+            await counter.type("cash")
+
+    async def _pay(self, counter: Counter, guest: Wristband) -> None:
+        await counter.tap(guest)
+        if guest.verdict is None:
+            self._unfinished[counter.name] = guest
+        elif guest.verdict.event == "red":
+            await counter.type("cancel")
+        elif guest.verdict.fields.get("already"):
+            await counter.type("served")
+        elif (guest.balance_minor or 0) >= _SPENT_BELOW_MINOR:
+            self._guests.append(guest)

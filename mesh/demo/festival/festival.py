@@ -1,0 +1,176 @@
+"""One running festival. A visitor plays it through :mod:`.server`, or a script through :mod:`mesh.demo.watch`."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Any, Final, NamedTuple, NoReturn
+
+import trio
+
+from mesh.demo.festival.counters import Counter, Wristband
+from mesh.demo.festival.crowd import Crowd
+from mesh.demo.festival.network import GUEST_PAGE, Network
+from mesh.demo.festival.observer import Observation, Observer, Payment
+from mesh.demo.festival.programs import Power, Programs
+from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, LINKS, REGISTERS, UPLINK, ZONES, create_site
+from mesh.demo.festival.tray import NotPossible, Tray
+from mesh.demo.play import show_line
+from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, OutputLine, event, open_processes
+from mesh.demo.stage import Stage
+
+OBSERVE_S: Final = 0.3
+_FIRST_WRISTBANDS: Final = 2
+
+
+@dataclass(slots=True)
+class Case:
+    """A double spend, with the fields of its latest `conflict` event."""
+
+    fields: dict[str, Any]
+    was_offline: dict[str, bool] = field(default_factory=dict)
+    """The devices that have reported it, in order, and whether each had no network then."""
+
+
+class Resend(NamedTuple):
+    """The gateway's counts of entries, and the ledger's totals before and after."""
+
+    resent: int
+    new: int
+    before: dict[str, Any]
+    after: dict[str, Any]
+    was_complete: bool
+    """True if the ledger had every payment of the festival."""
+
+    @property
+    def is_unchanged(self) -> bool:
+        return not self.new and all(self.before[key] == self.after[key] for key in ("taps", "sales_minor"))
+
+
+class Festival:
+    def __init__(self, programs: Programs, network: Network, tasks: trio.Nursery, seed: int) -> None:
+        self.programs, self.network, self.tasks = programs, network, tasks
+        self.counters = {name: Counter(name, programs) for name in REGISTERS}
+        self.tray = Tray(programs.site, Random(f"tray {seed}"))
+        self.crowd = Crowd(programs.site, Random(f"crowd {seed}"))
+        self.observed = Observation()
+        self.cases: dict[str, Case] = {}
+        self.last_resend: Resend | None = None
+        self.is_resending = False
+        self._has_observed = trio.Event()
+
+    @property
+    def is_scripted(self) -> bool:
+        """A script needs no browser, so a courier device walks with the phone."""
+        return COURIER in self.programs.children
+
+    async def start(self, *, is_scripted: bool) -> None:
+        await self.programs.start(with_courier=is_scripted)
+        for _ in range(_FIRST_WRISTBANDS):
+            self.tray.add()
+        for counter in self.counters.values():
+            self.tasks.start_soon(self.crowd.queue_at, counter)
+        self.tasks.start_soon(self._observe, Observer(self.programs.site, with_courier=is_scripted))
+        await self.until(lambda: all(self.observed.is_linked(*link) for link in LINKS), "the devices to connect")
+
+    async def until(self, condition: Callable[[], bool], description: str) -> None:
+        """Wait for an observation, begun after this call, for which `condition` holds. Raises `DemoFailed`."""
+        with trio.move_on_after(WAIT_S_MAX):
+            await self._has_observed.wait()
+            while True:
+                await self._has_observed.wait()
+                if condition():
+                    return
+        raise DemoFailed(f"timed out waiting for {description}")
+
+    async def set_power(self, register: str, has_power: bool) -> None:
+        if not has_power:
+            await self.programs.power_off(register)
+        elif self.programs.power[register] is Power.OFF:
+            await self.programs.power_on(register)
+            await self.crowd.resume_at(self.counters[register])
+
+    async def resend(self) -> None:
+        """Let the ledger catch up, then make the gateway send it every entry again."""
+        if self.is_resending:
+            raise NotPossible("The gateway is already resending.")
+        self._require_uplink()
+        self.is_resending = self.crowd.is_paused = True
+        self.last_resend = None
+        try:
+            await self.until(self._is_quiet, "the ledger to catch up")
+            before, was_complete = await self._read_ledger(), self.observed.has_all(LEDGER)
+            gateway = self.programs.children[GATEWAY]
+            mark = await gateway.send_line("resend")
+            while (line := await gateway.wait_for(OBSERVE_S, event("resent"), since=mark)) is None:
+                await trio.lowlevel.checkpoint()
+                self._require_uplink()
+            counts = line.fields["resent"], line.fields["changed"]
+            self.last_resend = Resend(*counts, before, await self._read_ledger(), was_complete)
+        finally:
+            self.is_resending = self.crowd.is_paused = False
+
+    def has(self, name: str, payment: Payment) -> bool:
+        """Return True if a device, the ledger or the courier has stored a payment."""
+        if name != COURIER or self.is_scripted:
+            return self.observed.has(name, payment)
+        chunks = self.network.phone_chunks
+        return any(one.log_id == payment.log_id and one.first_seq <= payment.seq <= one.last_seq for one in chunks)
+
+    def informed_bars(self, wristband: Wristband) -> list[str]:
+        """Return the bars that have reported a double spend of this wristband."""
+        cases = [case for case in self.cases.values() if case.fields["card"] == wristband.card.hex()]
+        return [bar for bar in BARS if any(bar in case.was_offline for case in cases)]
+
+    def on_line(self, child: ChildProcess, line: OutputLine) -> None:
+        if line.event == "conflict" and child.name in ZONES:
+            case = self.cases.setdefault(line.fields["card"] + line.fields["consumed"], Case(line.fields))
+            case.fields = line.fields
+            case.was_offline.setdefault(child.name, ZONES[child.name] in self.network.cut)
+
+    def _require_uplink(self) -> None:
+        if UPLINK in self.network.cut or {GATEWAY, LEDGER} & set(self.programs.stopped()):
+            raise NotPossible("The gateway cannot reach the ledger. Restore the uplink, then resend.")
+
+    def _is_quiet(self) -> bool:
+        """Return True if nobody is paying, and the ledger has the payments of every device that can reach it."""
+        self._require_uplink()
+        sources = [GATEWAY, *(name for name in REGISTERS if self.network.is_possible((name, GATEWAY)))]
+        is_paying = any(counter.turn.locked() for counter in self.counters.values())
+        return not is_paying and all(self.observed.has_all(LEDGER, source) for source in sources)
+
+    async def _read_ledger(self) -> dict[str, Any]:
+        await self.until(lambda: self.observed.ledger is not None, "the ledger's totals")
+        assert self.observed.ledger is not None
+        return self.observed.ledger
+
+    async def _observe(self, observer: Observer) -> NoReturn:
+        while True:
+            self.observed = await trio.to_thread.run_sync(observer.observe)
+            self._has_observed.set()
+            self._has_observed = trio.Event()
+            await trio.sleep(OBSERVE_S)
+
+
+@asynccontextmanager
+async def open_festival(seed: int, stage: Stage, page_port: int, *, is_scripted: bool) -> AsyncIterator[Festival]:
+    """Run a new festival for the page on `page_port`. Its processes and files are gone after the block."""
+
+    def on_line(child: ChildProcess, line: OutputLine) -> None:
+        show_line(stage, child, line)
+        festival.on_line(child, line)
+
+    with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as directory:
+        async with open_processes(on_line) as group, trio.open_nursery() as tasks:
+            network = Network()
+            await network.open(tasks, page_port)
+            programs = Programs(Path(directory), network, group, tasks)
+            festival = Festival(programs, network, tasks, seed)
+            await create_site(programs.site, programs.pages[GUEST_PAGE], with_courier=is_scripted)
+            await festival.start(is_scripted=is_scripted)
+            yield festival
+            tasks.cancel_scope.cancel()

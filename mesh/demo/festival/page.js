@@ -1,0 +1,73 @@
+// Entry point: polls the festival's state (view.py) and draws it. The page keeps nothing but the visitor's selection.
+import { commands, post, request, send } from "./api.js";
+import { drawDiagram } from "./diagram.js";
+import { control, isOn, onPress, query, setAttributes, setSwitch, setText } from "./dom.js";
+import { drawGuide } from "./guide.js";
+import { drawCase, drawLedger } from "./ledger.js";
+import { attendedRegisters, drawSite } from "./site.js";
+
+const POLL_MS = 250;
+const ATTEND_MS = 1000;
+const NETWORKS = ["north", "south", "uplink"];
+
+let state = null;
+
+function draw() {
+  query("main").hidden = !state;
+  for (const button of document.querySelectorAll("button[data-control]")) {
+    button.disabled = !state || state.is_scripted;
+  }
+  if (!state) return;
+  const wristband = drawSite(state, drawGuide(state));
+  drawDiagram(state);
+  drawCase(state);
+  drawLedger(state);
+  setAttributes(query("#phone iframe"), { src: state.pages.Courier });
+  const pages = { ...state.pages, "Guest page": wristband.guest_page ?? state.pages["Guest page"] };
+  for (const link of document.querySelectorAll("[data-page]")) setAttributes(link, { href: pages[link.dataset.page] });
+  for (const network of NETWORKS) {
+    setSwitch(control(`network ${network}`), !state.cut.includes(network));
+    query(`.zone#${network}`)?.classList.toggle("cut", state.cut.includes(network));
+  }
+  setSwitch(control("crowd"), state.has_crowd);
+}
+
+async function poll() {
+  let notice;
+  try {
+    state = await request("/state");
+    notice = state.stopped.length ? `Stopped unexpectedly: ${state.stopped.join(", ")}. Please start again.` : "";
+  } catch (error) {
+    state = null;
+    notice = error.message;
+    for (const frame of document.querySelectorAll("iframe")) setAttributes(frame, { src: "about:blank" });
+  }
+  setText(query("#curtain"), notice);
+  draw();
+}
+
+for (const network of NETWORKS) {
+  const button = control(`network ${network}`);
+  onPress(button, () => send("network", network, !isOn(button)));
+}
+onPress(control("crowd"), () => send("crowd", !isOn(control("crowd"))));
+onPress(control("restart"), () => query("#restart").showModal());
+onPress(control("confirm restart"), () => post("/restart"));
+for (const button of document.querySelectorAll("dialog button"))
+  onPress(button, () => button.closest("dialog").close());
+query("#wristbands").addEventListener("change", draw);
+query("#guide").addEventListener("click", draw);
+
+setInterval(() => {
+  if (state?.has_crowd) for (const name of attendedRegisters()) send("attend", name);
+}, ATTEND_MS);
+
+let wake = () => {};
+commands.addEventListener("done", () => wake());
+for (;;) {
+  await poll();
+  await new Promise((resolve) => {
+    wake = resolve;
+    setTimeout(resolve, POLL_MS);
+  });
+}

@@ -1,0 +1,95 @@
+// The registers and the tray of wristbands.
+import { send } from "./api.js";
+import { control, fromTemplate, isOn, onPress, query, setAttributes, setBusy, setSwitch, setText } from "./dom.js";
+
+const ZONES = { Till: "north", "Main Bar": "north", "Beach Bar": "south" };
+const SCREEN_TEXTS = { on: "", off: "has no power", starting: "is starting…" };
+
+const registers = new Map(Object.keys(ZONES).map((name) => [name, addRegister(name)]));
+const pending = new Set(); // Wristbands whose command has not been answered yet.
+let suggested = "";
+
+const selectedName = () => query("#wristbands :checked")?.value;
+const colourOf = (name) => name.split(" ")[0];
+
+async function useWristband(command, ...rest) {
+  const name = selectedName();
+  if (pending.has(name)) return;
+  pending.add(name);
+  await send(command, name, ...rest);
+  pending.delete(name);
+}
+
+onPress(control("clone"), () => useWristband("clone"));
+onPress(control("add"), () => send("add"));
+
+function addRegister(name) {
+  const register = query(`#${ZONES[name]}`).appendChild(fromTemplate("register"));
+  setAttributes(register, { "aria-label": name, "data-register": name });
+  register.querySelector("iframe").title = name;
+  setText(register.querySelector("h2"), name);
+  register.querySelector(".screen").dataset.control = `screen ${name}`;
+  for (const command of ["tap", "pull", "power"]) {
+    const button = register.querySelector(`.${command}`);
+    button.dataset.control = `${command} ${name}`;
+    onPress(button, () => (command === "power" ? send(command, name, !isOn(button)) : useWristband(command, name)));
+  }
+  return register;
+}
+
+// Returns the registers that the visitor seems to be using. Their pages have other origins, and send no events here.
+export function attendedRegisters() {
+  if (document.hidden) return [];
+  const isUsed = (frame) => frame.matches(":hover") || document.activeElement === frame;
+  return [...registers].filter(([, register]) => isUsed(register.querySelector("iframe"))).map(([name]) => name);
+}
+
+// Returns the selected wristband.
+export function drawSite(state, hint) {
+  const selected = drawTray(state.wristbands, hint);
+  setText(control("clone"), `Clone ${selected.name}`);
+  setBusy(control("clone"), selected.is_in_use);
+  for (const [name, register] of registers) {
+    const { power, presented } = state.registers[name];
+    setAttributes(register, { "data-power": power, "data-colour": colourOf(selected.name) });
+    setAttributes(register.querySelector("iframe"), { src: power === "on" ? state.pages[name] : "about:blank" });
+    register.querySelector("iframe").inert = state.is_scripted;
+    setText(register.querySelector(".dark"), SCREEN_TEXTS[power] && `${name} ${SCREEN_TEXTS[power]}`);
+    const band = register.querySelector(".screen .band");
+    band.classList.toggle("presented", Boolean(presented));
+    if (presented) band.dataset.colour = colourOf(presented);
+    setText(register.querySelector(".tap span"), `Tap ${selected.name}`);
+    for (const button of register.querySelectorAll(".tap, .pull"))
+      setBusy(button, power !== "on" || selected.is_in_use);
+    setSwitch(control(`power ${name}`), power !== "off");
+    setBusy(control(`power ${name}`), power === "starting");
+  }
+  return selected;
+}
+
+function drawTray(wristbands, hint) {
+  const list = query("#wristbands");
+  const isGrowing = list.children.length > 0 && list.children.length < wristbands.length;
+  while (list.children.length > wristbands.length) list.lastChild.remove();
+  for (const [index, { name, number, balance, outcome }] of wristbands.entries()) {
+    const row = list.children[index] ?? list.appendChild(fromTemplate("wristband"));
+    setAttributes(row, { "data-colour": colourOf(name), "data-clone": name !== colourOf(name) });
+    setAttributes(row.control, { value: name });
+    setText(row.querySelector("b"), name);
+    setText(row.querySelector("data"), balance ?? "Blank");
+    setText(row.querySelector("small"), [number, outcome].filter(Boolean).join(" · "));
+  }
+  // A new wristband, or one that the guide starts to ask for, is put in the visitor's hand.
+  const suggestion = hint?.wristband ? hint.text : "";
+  if (suggestion && suggestion !== suggested) select(hint.wristband);
+  else if (isGrowing) select(wristbands.at(-1).name);
+  else if (!selectedName()) select(wristbands[0].name);
+  suggested = suggestion;
+  return wristbands.find(({ name }) => name === selectedName());
+}
+
+function select(name) {
+  const input = query(`#wristbands [value="${name}"]`);
+  input.checked = true;
+  query("#wristbands").scrollTop = input.parentElement.offsetTop;
+}

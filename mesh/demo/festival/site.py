@@ -1,0 +1,98 @@
+"""The festival's devices, network and price list, and the creation of its event."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import trio
+
+from mesh.core.csv_export import encode_csv
+from mesh.core.kinds import Role
+from mesh.demo.event import CURRENCY, NORTH, PER_TAP_CAP, SOUTH, enrol_devices, load_devices
+from mesh.office.list_import import import_delivery, import_prices
+from mesh.office.settings import SettingsChange, change_settings, new_event_fields
+from mesh.office.traders.actions import assign
+from mesh.office.traders.office import at_office
+from mesh.office.venue import create_venue
+
+TILL: Final = "Till"
+MAIN_BAR: Final = "Main Bar"
+BEACH_BAR: Final = "Beach Bar"
+GATEWAY: Final = "Gateway"
+LEDGER: Final = "Ledger"
+OFFICE: Final = "Office"
+COURIER: Final = "Courier"
+BARS: Final = (MAIN_BAR, BEACH_BAR)
+REGISTERS: Final = (TILL, *BARS)
+GATE: Final = "gate"
+ZONES: Final = {TILL: NORTH, MAIN_BAR: NORTH, BEACH_BAR: SOUTH, GATEWAY: GATE}
+"""The devices that a courier can visit."""
+UPLINK: Final = "uplink"
+NETWORKS: Final = (NORTH, SOUTH, UPLINK)
+LINKS: Final = {
+    (TILL, MAIN_BAR): {NORTH},
+    (TILL, GATEWAY): {NORTH},
+    (MAIN_BAR, GATEWAY): {NORTH},
+    (BEACH_BAR, MAIN_BAR): {NORTH, SOUTH},
+    (BEACH_BAR, GATEWAY): {SOUTH},
+    (GATEWAY, LEDGER): {UPLINK},
+}
+"""The networks that each link needs. Its first device dials the second."""
+_ROLES: Final = {
+    TILL: Role.TILL,
+    MAIN_BAR: Role.READER,
+    BEACH_BAR: Role.READER,
+    GATEWAY: Role.GATEWAY,
+    LEDGER: Role.SETTLEMENT,
+}
+
+
+class Product(NamedTuple):
+    name: str
+    price: str
+    vat: str
+    bar: str
+    stock: int
+    """The crowd orders in the same proportions."""
+
+
+PRODUCTS: Final = (
+    Product("Lager", "5.50", "19", MAIN_BAR, 1800),
+    Product("Pale ale", "6.50", "19", MAIN_BAR, 960),
+    Product("Cola", "4.00", "19", MAIN_BAR, 600),
+    Product("Pretzel", "3.50", "7", MAIN_BAR, 400),
+    Product("Mojito", "9.00", "19", BEACH_BAR, 800),
+    Product("Spritz", "8.00", "19", BEACH_BAR, 960),
+    Product("Water", "2.50", "19", BEACH_BAR, 720),
+    Product("Nachos", "7.00", "7", BEACH_BAR, 400),
+)
+"""Four for each bar, which fit on one page of a small screen."""
+
+
+def directory_of(site: Path, name: str) -> Path:
+    return site / name.lower().replace(" ", "-")
+
+
+async def create_site(site: Path, guest_page: str, *, with_courier: bool) -> None:
+    """Create the event and every device in the directory `site`. `guest_page` is that page's address."""
+    venue = directory_of(site, OFFICE)
+    fields = new_event_fields("Riverside Festival", CURRENCY, (GATE, NORTH, SOUTH), PER_TAP_CAP, None)
+    await create_venue(venue, OFFICE, fields)
+    await change_settings(venue, SettingsChange(typed={"guest_page": guest_page}))
+    roles = _ROLES | ({COURIER: Role.COURIER} if with_courier else {})
+    await enrol_devices(venue, {name: (directory_of(site, name), {role}) for name, role in roles.items()})
+    await trio.to_thread.run_sync(_publish_lists, venue)
+    for_commission = partial(assign, nights=None, rate=1000, vat_rate=1900, is_on_net=False)
+    await at_office(venue, partial(for_commission, name="Sunset Drinks", bars=[BEACH_BAR]))
+    await load_devices(venue, (directory_of(site, name) for name in roles))
+
+
+def _publish_lists(venue: Path) -> None:
+    def ignore(*_: object) -> None: ...
+
+    prices = [(one.name, one.price, one.vat, one.bar) for one in PRODUCTS]
+    import_prices(venue, encode_csv([("product", "price", "vat", "bars"), *prices]), ignore, ignore)
+    stock = [(one.bar, one.name, one.stock) for one in PRODUCTS]
+    import_delivery(venue, encode_csv([("bar", "product", "number"), *stock]), ignore, ignore, again=False)

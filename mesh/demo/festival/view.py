@@ -1,0 +1,97 @@
+"""The festival's state as the page shows it, in JSON."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+from mesh.demo.event import format_money
+from mesh.demo.festival.counters import Wristband
+from mesh.demo.festival.festival import Case, Festival, Resend
+from mesh.demo.festival.guide import STEPS
+from mesh.demo.festival.site import COURIER, LEDGER, LINKS, ZONES
+from mesh.views.wristbands.number import wristband_number
+
+_LATEST_PAYMENTS: Final = 8
+_OUTCOMES: Final = {"green": "Approved", "red": "Declined", "objection": "Declined", "amber": "Unfinished"}
+
+
+class View:
+    """Remembers the guide's finished steps, which stay ticked whatever happens afterwards."""
+
+    def __init__(self, festival: Festival) -> None:
+        self._festival = festival
+        self._done: set[str] = set()
+
+    def describe(self) -> dict[str, Any]:
+        festival = self._festival
+        programs, ledger = festival.programs, festival.observed.ledger
+        return {
+            "is_scripted": festival.is_scripted,
+            "pages": programs.pages,
+            "stopped": programs.stopped(),
+            "guide": self._guide(),
+            "registers": {
+                name: {"power": programs.power[name], "presented": counter.presented and counter.presented.name}
+                for name, counter in festival.counters.items()
+            },
+            "wristbands": [self._wristband(one) for one in festival.tray.wristbands.values()],
+            "has_crowd": festival.crowd.is_present,
+            "cut": sorted(festival.network.cut),
+            "courier_at": festival.network.courier_at,
+            "links": [{"ends": link, "state": self._link_state(link)} for link in LINKS],
+            "nodes": {name: self._node(name) for name in (*ZONES, LEDGER, COURIER)},
+            "cases": [self._case(key, case) for key, case in festival.cases.items()],
+            "ledger": ledger and _totals(ledger),
+            "is_resending": festival.is_resending,
+            "resend": festival.last_resend and _resend(festival.last_resend),
+        }
+
+    def _guide(self) -> list[dict[str, Any]]:
+        hints = {step: None if step.title in self._done else step.hint(self._festival) for step in STEPS}
+        self._done = {step.title for step, hint in hints.items() if hint is None}
+        return [
+            {"title": one.title, "lesson": one.lesson, "hint": hint and hint._asdict()} for one, hint in hints.items()
+        ]
+
+    def _wristband(self, wristband: Wristband) -> dict[str, Any]:
+        return {
+            "name": wristband.name,
+            "number": wristband_number(wristband.card) if wristband.card else "",
+            "balance": None if wristband.balance_minor is None else format_money(wristband.balance_minor),
+            "outcome": wristband.verdict and _OUTCOMES.get(wristband.verdict.event),
+            "is_in_use": wristband.name in self._festival.tray.in_use,
+            "guest_page": self._festival.programs.guest_link(wristband.card) if wristband.approvals else None,
+        }
+
+    def _link_state(self, link: tuple[str, str]) -> str:
+        if not self._festival.network.is_possible(link):
+            return "down"
+        return "up" if self._festival.observed.is_linked(*link) else "connecting"
+
+    def _node(self, name: str) -> dict[str, Any]:
+        observed, has = self._festival.observed, partial(self._festival.has, name)
+        latest = [
+            {"register": one.register, "amount": format_money(one.amount_minor), "is_here": has(one)}
+            for one in observed.payments[-_LATEST_PAYMENTS:]
+        ]
+        stored = sum(map(has, observed.payments))
+        return {"latest": latest, "stored": stored, "missing": len(observed.payments) - stored}
+
+    def _case(self, key: str, case: Case) -> dict[str, Any]:
+        taps = sorted(case.fields["taps"], key=lambda tap: tap["time_ms"])
+        return {
+            "id": key,
+            "wristband": wristband_number(bytes.fromhex(case.fields["card"])),
+            "taps": [tap | {"amount": format_money(tap["amount_minor"])} for tap in taps],
+            "was_offline": case.was_offline,
+        }
+
+
+def _totals(ledger: dict[str, Any]) -> dict[str, Any]:
+    return {"sales": format_money(ledger["sales_minor"]), "taps": ledger["taps"], "is_balanced": ledger["balanced"]}
+
+
+def _resend(resend: Resend) -> dict[str, Any]:
+    totals = {"before": _totals(resend.before), "after": _totals(resend.after)}
+    return {"resent": resend.resent, "new": resend.new, "is_unchanged": resend.is_unchanged, **totals}

@@ -1,0 +1,112 @@
+"""A page object for the playable festival, which uses the mouse alone."""
+
+import json
+
+from tests.support.browser.chromium import Page
+from tests.support.browser.tab import BrowserError
+from tests.support.browser.touch_screen import Fingers
+
+
+class MousePage(Page):
+    def touch_at(self, x, y):
+        self.call("Input.dispatchMouseEvent", type="mouseMoved", x=x, y=y)
+        for kind in ("mousePressed", "mouseReleased"):
+            self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+
+class Frame(Page):
+    """The current document of the iframe with this title."""
+
+    def __init__(self, page, title):
+        self._page, self._element = page, f"document.querySelector({json.dumps(f'iframe[title={json.dumps(title)}]')})"
+
+    def call(self, method, **parameters):
+        origin = self._page.run(f"new URL({self._element}.src).origin")
+        for child in self._page.call("Page.getFrameTree")["frameTree"].get("childFrames", ()):
+            if child["frame"]["securityOrigin"] == origin:
+                world = self._page.call("Page.createIsolatedWorld", frameId=child["frame"]["id"], worldName="test")
+                return self._page.call(method, contextId=world["executionContextId"], **parameters)
+        raise BrowserError("the frame has no context yet")
+
+    def touch_at(self, x, y):
+        box = self._page.run(f"{self._element}.getBoundingClientRect().toJSON()")
+        self._page.touch_at(box["x"] + x, box["y"] + y)
+
+
+class Visitor:
+    """Calls `look(name)` after each thing that a visitor would stop to look at."""
+
+    def __init__(self, browser, address, size=(1280, 800), look=lambda name: None):
+        self.page, self.look = browser.open(address, *size, kind=MousePage), look
+        self.page.call("Page.bringToFront")
+        self.page.watch_errors()
+        self.wait_until_ready()
+
+    def wait_until_ready(self):
+        self.page.until("!document.querySelector('main').hidden")
+        for name, words in {"Till": "Top up", "Main Bar": "Pale ale", "Beach Bar": "Mojito"}.items():
+            self.screen(name).reads(words)
+        self.phone.reads("Main Bar")
+
+    def screen(self, title):
+        return Fingers(Frame(self.page, title))
+
+    @property
+    def phone(self):
+        return self.screen("The courier's phone")
+
+    def click(self, control):
+        selector = f'[data-control="{control}"]:not([aria-disabled=true])'
+        self.sees(selector)
+        self.page.touch(selector)
+
+    def switch(self, control, is_on):
+        selector = f'[data-control="{control}"][aria-checked={json.dumps(is_on)}]'
+        if not self.page.run(f"Boolean(document.querySelector({selector!r}))"):
+            self.click(control)
+        self.sees(f"{selector}:not([aria-disabled=true])")
+
+    def sees(self, selector, words=""):
+        self.page.until(f"document.querySelector({selector!r}).textContent.includes({json.dumps(words)})")
+
+    def ticked(self):
+        return self.page.run("[...document.querySelectorAll('[data-done=true]')].map((step) => step.textContent)")
+
+    def follow(self, control, words=""):
+        """Use a control once the guide highlights it."""
+        self.sees(f'.next[data-control="{control}"]', words)
+        self.look(f"before {control}")
+        self.click(control)
+
+    def order(self, register, *buttons):
+        self.screen(register).touch(*buttons)
+        self.screen(register).reads("Tap your wristband")
+
+    def pay(self, register, buttons, wristband, light="green"):
+        self.order(register, *buttons)
+        self.follow(f"tap {register}", wristband)
+        self.screen(register).page.until(f"document.querySelector('.faces').dataset.light === {light!r}")
+        self.look(f"{light} at {register}")
+
+    def play_guide(self):
+        """Top up 50.00, and buy for 9.00 and 6.50 at Main Bar and for 9.00 at Beach Bar. Yield each finished step."""
+        self.pay("Till", ("5", "0", "Top up"), "Blue")
+        yield "Top-up"
+        self.pay("Main Bar", ("Lager", "Pretzel", "Pay"), "Blue")
+        yield "Sale"
+        self.sees("[data-node='Beach Bar'] .slot[data-register='Main Bar'][data-here=true]")
+        self.follow("network south")
+        yield "Outage"
+        self.follow("clone", "Blue")
+        self.pay("Main Bar", ("Pale ale", "Pay"), "Blue")
+        self.pay("Beach Bar", ("Mojito", "Pay"), "Blue clone")
+        yield "Clone"
+        self.follow("walk Beach Bar")
+        self.sees("#case", "Caught offline at Beach Bar")
+        self.follow("walk Main Bar")
+        yield "Courier"
+        self.pay("Beach Bar", ("Spritz", "Pay"), "Blue clone", "red")
+        yield "Decline"
+        self.follow("network south")
+        self.follow("resend")
+        yield "Settlement"
