@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 import subprocess
 import sys
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -16,9 +13,8 @@ from click.testing import CliRunner
 from mesh.cli import main
 from tests.support.browser.chromium import Chromium
 from tests.support.deadline import DEADLINE_S
-from tests.support.processes.programs import eventually, parse_event
-
-CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
+from tests.support.demo import check_case, interrupted_demo
+from tests.support.processes.programs import parse_event
 
 
 @pytest.fixture
@@ -32,21 +28,6 @@ def play(forked_modules, tmp_path, monkeypatch):
         return json.loads(result.stdout) if "--json" in options else result.stdout
 
     return run
-
-
-def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, str(CHECKER), *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
-
-
-def running_commands(group):
-    """Return the command lines of a process group. A process that has exited but is not yet reaped has none."""
-    commands = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with suppress(ProcessLookupError, FileNotFoundError):
-            if os.getpgid(int(process.name)) == group and (line := (process / "cmdline").read_text()):
-                commands.append(line.split("\0"))
-    return commands
 
 
 @pytest.mark.proves("M4", "M5", "M6", "S1.1", "S1.14", "S1.15", "S1.16", "S1.18", "B1")
@@ -109,30 +90,23 @@ def test_story_fits_one_screen_and_its_proof_survives_no_bit_flip(play, tmp_path
 )
 def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, require_program, rounds, state):
     without_pauses = "from mesh.demo import watch; watch.STEP_S = 0; from mesh.cli import main; main()"
-    command = [sys.executable, "-c", without_pauses, "demo", "--watch", "--json"]
     with (
         Chromium(require_program("chromium"), tmp_path) as browser,
-        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True) as demo,
+        interrupted_demo("-c", without_pauses, "demo", "--watch", "--json") as demo,
     ):
-        try:
-            events = map(parse_event, demo.stdout)
-            dashboard, office = next(events), next(events)
-            page = browser.open(dashboard["address"])
-            page.call("Page.bringToFront")
-            assert any(event == {"event": "caught", "round": rounds} for event in events), demo.stderr.read()
-            page.until("/Bar A[^]*Bar C|Bar C[^]*Bar A/.test(document.querySelector('.case').innerText)")
-            page.until(f"document.querySelector('#cases').innerText.includes('{state}')")
-            page.until("/south.*No connection/.test(document.querySelector('.map').textContent)")
-            page.until("/Courier/.test(document.querySelector('.map').textContent)")
-            page.navigate(office["address"])
-            page.until("document.querySelector('nav') && document.querySelector('#report .case')")
-            assert any(words[0] == sys.executable and "office" in words for words in running_commands(demo.pid))
-        finally:
-            os.killpg(demo.pid, signal.SIGINT)
-        assert (demo.communicate(timeout=2 * DEADLINE_S)[1], demo.returncode) == (b"", 0)
-    assert not [words for words in running_commands(demo.pid) if words[0] == sys.executable]
-    # Importing nfcpy runs the C compiler to find a library, and an interrupted compiler may outlive its parent.
-    eventually(lambda: not running_commands(demo.pid))
+        events = map(parse_event, demo.stdout)
+        dashboard, office, festival = next(events), next(events), next(events)
+        page = browser.open(dashboard["address"])
+        page.call("Page.bringToFront")
+        assert any(event == {"event": "caught", "round": rounds} for event in events)
+        page.until("/Main Bar[^]*Beach Bar|Beach Bar[^]*Main Bar/.test(document.querySelector('.case').innerText)")
+        page.until(f"document.querySelector('#cases').innerText.includes('{state}')")
+        page.until("/south.*No connection/.test(document.querySelector('.map').textContent)")
+        page.until("/Courier/.test(document.querySelector('.map').textContent)")
+        page.navigate(office["address"])
+        page.until("document.querySelector('nav') && document.querySelector('#report .case')")
+        page.navigate(festival["address"])
+        page.until("document.querySelector('#case.found') && document.querySelector('.tap').disabled")
     assert not Path(dashboard["directory"]).exists()
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from gateway.office.charts import chart_by_hour
+from gateway.office.charts import chart_by_hour, chart_by_minute
 from gateway.office.handlers import Download, Page, Routes, Submission, Visit
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
@@ -36,6 +36,8 @@ def sales_page(visit: Visit) -> Page:
     period, report = sales.select(night)
     hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
     products = [(product_title(name), total) for name, total in sorted(report.products.by_name.items())]
+    minutes = sales.index.by_minute(period.scope.night)
+    hourly = [(start_ms, takings.turnover_minor) for start_ms, takings in hours]
     return Page(
         "sales.html",
         night=night,
@@ -43,7 +45,8 @@ def sales_page(visit: Visit) -> Page:
         period=period,
         total=report.total(),
         adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
-        chart=chart_by_hour([(start_ms, takings.turnover_minor) for start_ms, takings in hours]) if hours else None,
+        chart=chart_by_minute(minutes) if minutes else chart_by_hour(hourly) if hourly else None,
+        chart_unit="minute" if minutes else "hour",
         hours=hours,
         bars=sorted(bars, key=lambda row: -row[1].turnover_minor),
         products=sorted(products, key=lambda row: -row[1].gross_minor),

@@ -10,11 +10,11 @@ from __future__ import annotations
 import hashlib
 import time
 import zlib
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import chain
+from itertools import chain, groupby
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -41,10 +41,12 @@ from mesh.views.sales.sale_reader import read_sale
 from mesh.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
 from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
 
-_FORMAT: Final = 1
+_FORMAT: Final = 2
 """Raise this whenever the sales model or the layout of the files changes."""
 _AMOUNTS: Final = attrgetter(*SUMMED_FIELDS)
 _FINGERPRINT_BYTES: Final = 8
+_MINUTE_MS: Final = 60_000
+_HOUR_MS: Final = 60 * _MINUTE_MS
 _DESCRIBES_NEXT_ENTRY: Final = frozenset({Kind.SUPPLEMENT, Kind.ADJUSTMENT})
 
 _Unposted: TypeAlias = Mapping[bytes, Mapping[bytes, int]]
@@ -67,6 +69,8 @@ class _Totals:
     hours: Mapping[tuple[int, int], Takings] = field(default_factory=dict)
     """By night and start of the hour."""
     lines: Mapping[_Line, SalesTotal] = field(default_factory=dict)
+    minutes: Mapping[tuple[int, int], int] = field(default_factory=dict)
+    """Sales less refunds by night and start of the minute, for the nights that are still short."""
 
     def plus(self, records: Iterable[JournalRecord]) -> _Totals:
         hours, lines, nights = dict(self.hours), dict(self.lines), defaultdict[int, list[JournalRecord]](list)
@@ -81,23 +85,40 @@ class _Totals:
                 key = night, int(posting.account), posting.catalogue, posting.product, posting.rate
                 lines[key] = replace(lines.get(key, SalesTotal()))
                 lines[key].credit(posting, times)
-        return replace(self, hours=hours, lines=lines)
+        return replace(self, hours=hours, lines=lines, minutes=self._minutes_plus(nights, hours))
+
+    def _minutes_plus(
+        self, nights: Mapping[int, Sequence[JournalRecord]], hours: Collection[tuple[int, int]]
+    ) -> dict[tuple[int, int], int]:
+        long = {night for night in nights if not _is_short([start_ms for one, start_ms in hours if one == night])}
+        minutes = Counter({key: minor for key, minor in self.minutes.items() if key[0] not in long})
+        for night in nights.keys() - long:
+            for minute, records in groupby(nights[night], lambda record: record.time_ms // _MINUTE_MS):
+                add_records(takings := Takings(), list(records))
+                minutes[night, minute * _MINUTE_MS] += takings.turnover_minor
+        return dict(minutes)
 
     def encode(self) -> bytes:
         hours = [(key, _AMOUNTS(one), dict(one.by_method)) for key, one in self.hours.items()]
         lines = [(key, one.quantity, one.gross_minor, one.net_minor) for key, one in self.lines.items()]
-        fields = self.basis, self.last_seq, self.is_extensible, self.seen, hours, lines
+        fields = self.basis, self.last_seq, self.is_extensible, self.seen, hours, lines, list(self.minutes.items())
         return zlib.compress(cbor2.dumps(fields), level=0)  # For its checksum.
 
     @classmethod
     def decode(cls, data: bytes) -> _Totals:
-        basis, last_seq, is_extensible, seen, hour_rows, line_rows = cbor2.loads(zlib.decompress(data))
+        basis, last_seq, is_extensible, seen, hour_rows, line_rows, minute_rows = cbor2.loads(zlib.decompress(data))
         hours: dict[Any, Takings] = {}
         for key, amounts, by_method in hour_rows:
             hours[tuple(key)] = takings = Takings(*amounts)
             takings.by_method.update({PaymentMethod(method): minor for method, minor in by_method.items()})
         lines: dict[Any, SalesTotal] = {tuple(key): SalesTotal(*total) for key, *total in line_rows}
-        return cls(basis, last_seq, is_extensible, seen, hours, lines)
+        minutes: dict[Any, int] = {tuple(key): minor for key, minor in minute_rows}
+        return cls(basis, last_seq, is_extensible, seen, hours, lines, minutes)
+
+
+def _is_short(hour_starts_ms: Collection[int]) -> bool:
+    """Return True for at most two adjacent hours, which are too few for a chart."""
+    return max(hour_starts_ms, default=0) - min(hour_starts_ms, default=0) <= _HOUR_MS
 
 
 class _Reader:
@@ -215,6 +236,15 @@ class TakingsIndex:
             posting = Posting(SalesAccount(account), -total.gross_minor, PaymentMethod.WRISTBAND, *tags)
             report.products.add(posting, 1, name_of)
         return report
+
+    def by_minute(self, night: int | None) -> list[tuple[int, int]]:
+        """Return the start and the sales less refunds of each minute, or nothing once the period is in a third hour."""
+        registers, minutes = [totals for _, totals in self._registers.values()], Counter[int]()
+        if _is_short({start_ms for one in registers for number, start_ms in one.hours if night in (None, number)}):
+            for (number, start_ms), minor in chain.from_iterable(one.minutes.items() for one in registers):
+                if night in (None, number):
+                    minutes[start_ms] += minor
+        return sorted(minutes.items())
 
     def _load(self, serial: int) -> _Totals:
         try:

@@ -3,9 +3,10 @@ import { query, setText } from "./dom.js";
 
 const TOAST_MS = 5000;
 const STOPPED = "The festival has stopped. To play again, run 'make play' or 'tapmesh demo --play'.";
+const POLL_MS = 250;
 
-// Dispatches "done" after each command.
-export const commands = new EventTarget();
+let wake = () => {};
+let waiting = [];
 
 // Returns the response's JSON, or throws an error whose message is for the visitor.
 export async function request(path, options = {}) {
@@ -22,13 +23,29 @@ export async function request(path, options = {}) {
   return content;
 }
 
+// Calls `refresh` for ever: regularly, and at once after a command.
+export async function keepRefreshing(refresh) {
+  for (;;) {
+    const answered = waiting;
+    waiting = [];
+    await refresh();
+    for (const done of answered) done();
+    await new Promise((resolve) => {
+      wake = resolve;
+      setTimeout(resolve, waiting.length ? 0 : POLL_MS);
+    });
+  }
+}
+
+// Resolves once the page shows the command's effect.
 export async function post(path, content) {
   try {
     await request(path, { method: "POST", body: JSON.stringify(content) });
   } catch (error) {
     showToast(error.message);
   }
-  commands.dispatchEvent(new Event("done"));
+  wake();
+  await new Promise((done) => waiting.push(done));
 }
 
 // Runs a command of controls.py.

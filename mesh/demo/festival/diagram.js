@@ -4,13 +4,13 @@ import { append, control, onPress, plural, query, setAttributes, setText } from 
 
 // Centres, in the units of the SVG's viewBox.
 const DEVICES = {
-  Till: [66, 98],
-  "Main Bar": [240, 98],
-  "Beach Bar": [414, 98],
-  Gateway: [240, 202],
-  Ledger: [414, 202],
+  Till: [66, 87],
+  "Main Bar": [240, 87],
+  "Beach Bar": [414, 87],
+  Gateway: [240, 173],
+  Ledger: [414, 173],
 };
-const PHONE_PLACES = { Till: [66, 25], "Main Bar": [240, 25], "Beach Bar": [414, 25], Gateway: [66, 202] };
+const PHONE_PLACES = { Till: [66, 22], "Main Bar": [240, 22], "Beach Bar": [414, 22], Gateway: [66, 173] };
 const SLOTS = 8;
 const LINK_TEXTS = { up: "connected", down: "disconnected", connecting: "reconnecting" };
 

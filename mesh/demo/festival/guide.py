@@ -83,7 +83,7 @@ def _settlement(festival: Festival) -> Hint | None:
     for network in NETWORKS:
         if network in festival.network.cut:
             what = "the uplink" if network == UPLINK else f"the {network} zone's network"
-            return Hint(f"Restore {what}, and watch the ledger catch up.", f"network {network}")
+            return Hint(f"Restore {what}.", f"network {network}")
     resend_hint = Hint("Resend everything, as a gateway might after a crash.", "resend")
     return _power(festival, *REGISTERS) or _sale(festival) or resend_hint
 

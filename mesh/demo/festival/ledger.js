@@ -24,7 +24,7 @@ export function drawLedger({ ledger, resend, is_resending: isResending }) {
 function describeResend(resend) {
   if (!resend) return "The gateway may send an entry many times. The ledger posts it once.";
   const counts = `${resend.resent} entries resent, ${resend.new} new.`;
-  if (resend.is_unchanged) return `${counts} Unchanged: ${resend.after.sales} before and after.`;
+  if (resend.is_unchanged) return `${counts} Unchanged: ${resend.sales} before and after.`;
   return `${counts} Other payments arrived meanwhile, so try again to compare.`;
 }
 
@@ -40,12 +40,8 @@ export function drawCase({ cases }) {
 
 function describeCase(earlier) {
   if (!latestCase) return "None so far. When two histories of one wristband meet, their signed taps appear here.";
-  const [[first, wasOffline], ...others] = Object.entries(latestCase.was_offline);
-  const found = `Caught${wasOffline ? " offline" : ""} at ${first}.`;
-  const spread = others.length
-    ? `${plural(others.length + 1, "device")} have the proof.`
-    : "No other device knows yet.";
-  return [found, spread, earlier ? `The office lists earlier cases.` : ""].join(" ");
+  const [[first, wasOffline]] = Object.entries(latestCase.was_offline);
+  return `Caught${wasOffline ? " offline" : ""} at ${first}.${earlier ? ` ${plural(earlier, "earlier case")}.` : ""}`;
 }
 
 function drawTaps(taps) {

@@ -1,12 +1,11 @@
 // Entry point: polls the festival's state (view.py) and draws it. The page keeps nothing but the visitor's selection.
-import { commands, post, request, send } from "./api.js";
+import { keepRefreshing, post, request, send } from "./api.js";
 import { drawDiagram } from "./diagram.js";
 import { control, isOn, onPress, query, setAttributes, setSwitch, setText } from "./dom.js";
 import { drawGuide } from "./guide.js";
 import { drawCase, drawLedger } from "./ledger.js";
 import { attendedRegisters, drawSite } from "./site.js";
 
-const POLL_MS = 250;
 const ATTEND_MS = 1000;
 const NETWORKS = ["north", "south", "uplink"];
 
@@ -32,7 +31,7 @@ function draw() {
   setSwitch(control("crowd"), state.has_crowd);
 }
 
-async function poll() {
+async function refresh() {
   let notice;
   try {
     state = await request("/state");
@@ -62,12 +61,4 @@ setInterval(() => {
   if (state?.has_crowd) for (const name of attendedRegisters()) send("attend", name);
 }, ATTEND_MS);
 
-let wake = () => {};
-commands.addEventListener("done", () => wake());
-for (;;) {
-  await poll();
-  await new Promise((resolve) => {
-    wake = resolve;
-    setTimeout(resolve, POLL_MS);
-  });
-}
+keepRefreshing(refresh);

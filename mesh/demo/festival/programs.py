@@ -15,7 +15,7 @@ from mesh.core.access_code import access_link
 from mesh.demo.acts import LOOPBACK_OPTIONS
 from mesh.demo.event import LOOPBACK, free_udp_ports
 from mesh.demo.festival.network import GUEST_PAGE, Network, Ports
-from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, LINKS, OFFICE, REGISTERS, ZONES, directory_of
+from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, LINKS, OFFICE, REGISTERS, TILL, ZONES, directory_of
 from mesh.demo.processes import ChildProcess, ProcessGroup, event, run
 
 DASHBOARD: Final = "Dashboard"
@@ -60,7 +60,8 @@ class Programs:
         self.power[name] = Power.STARTING
         peers = (f"--peer={self._network.relays[link]}" for link in LINKS if link[0] == name)
         hardware = ("--device", f"udp:{LOOPBACK}:{antenna_port(name)}", "--screen", "0", "--phones", _ANY_PORT)
-        ready = await self._start(name, "reader", "run", *self._mesh_options(name, name), *peers, *hardware)
+        terminal = ["--card-terminal=by hand"] if name == TILL else []
+        ready = await self._start(name, "reader", "run", *self._mesh_options(name, name), *peers, *hardware, *terminal)
         phones, screen = await self._expect(name, "phones"), await self._expect(name, "screen")
         self._network.set_ports(name, Ports(ready["port"], phones["port"], screen["port"]))
         self.pages[name] = f"{self._network.frames[name]}#{urlsplit(screen['address']).fragment}"

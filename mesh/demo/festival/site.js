@@ -6,22 +6,28 @@ const ZONES = { Till: "north", "Main Bar": "north", "Beach Bar": "south" };
 const SCREEN_TEXTS = { on: "", off: "has no power", starting: "is starting…" };
 
 const registers = new Map(Object.keys(ZONES).map((name) => [name, addRegister(name)]));
-const pending = new Set(); // Wristbands whose command has not been answered yet.
 let suggested = "";
+let asksToClone = false;
+let hasChosen = false; // True while the visitor holds a wristband of their own choice that they have not used yet.
 
 const selectedName = () => query("#wristbands :checked")?.value;
+const isPending = (row) => row.getAttribute("aria-busy") === "true";
 const colourOf = (name) => name.split(" ")[0];
 
 async function useWristband(command, ...rest) {
-  const name = selectedName();
-  if (pending.has(name)) return;
-  pending.add(name);
-  await send(command, name, ...rest);
-  pending.delete(name);
+  const row = query(".wristband:has(:checked)");
+  if (isPending(row)) return;
+  setAttributes(row, { "aria-busy": true });
+  hasChosen = false;
+  await send(command, row.control.value, ...rest);
+  setAttributes(row, { "aria-busy": false });
 }
 
 onPress(control("clone"), () => useWristband("clone"));
 onPress(control("add"), () => send("add"));
+query("#wristbands").addEventListener("click", () => {
+  hasChosen = true;
+});
 
 function addRegister(name) {
   const register = query(`#${ZONES[name]}`).appendChild(fromTemplate("register"));
@@ -48,7 +54,8 @@ export function attendedRegisters() {
 export function drawSite(state, hint) {
   const selected = drawTray(state.wristbands, hint);
   setText(control("clone"), `Clone ${selected.name}`);
-  setBusy(control("clone"), selected.is_in_use);
+  const isInUse = selected.is_in_use || isPending(query(".wristband:has(:checked)"));
+  setBusy(control("clone"), isInUse);
   for (const [name, register] of registers) {
     const { power, presented } = state.registers[name];
     setAttributes(register, { "data-power": power, "data-colour": colourOf(selected.name) });
@@ -59,8 +66,7 @@ export function drawSite(state, hint) {
     band.classList.toggle("presented", Boolean(presented));
     if (presented) band.dataset.colour = colourOf(presented);
     setText(register.querySelector(".tap span"), `Tap ${selected.name}`);
-    for (const button of register.querySelectorAll(".tap, .pull"))
-      setBusy(button, power !== "on" || selected.is_in_use);
+    for (const button of register.querySelectorAll(".tap, .pull")) setBusy(button, power !== "on" || isInUse);
     setSwitch(control(`power ${name}`), power !== "off");
     setBusy(control(`power ${name}`), power === "starting");
   }
@@ -77,14 +83,15 @@ function drawTray(wristbands, hint) {
     setAttributes(row.control, { value: name });
     setText(row.querySelector("b"), name);
     setText(row.querySelector("data"), balance ?? "Blank");
-    setText(row.querySelector("small"), [number, outcome].filter(Boolean).join(" · "));
+    setText(row.querySelector("small"), [number || "Not used yet", outcome].filter(Boolean).join(" · "));
   }
   // A new wristband, or one that the guide starts to ask for, is put in the visitor's hand.
-  const suggestion = hint?.wristband ? hint.text : "";
-  if (suggestion && suggestion !== suggested) select(hint.wristband);
-  else if (isGrowing) select(wristbands.at(-1).name);
+  const suggestion = hint?.wristband ?? "";
+  if (isGrowing) select(asksToClone && suggestion ? suggestion : wristbands.at(-1).name);
+  else if (suggestion && suggestion !== suggested && !hasChosen) select(suggestion);
   else if (!selectedName()) select(wristbands[0].name);
   suggested = suggestion;
+  asksToClone = hint?.control === "clone";
   return wristbands.find(({ name }) => name === selectedName());
 }
 

@@ -25,7 +25,7 @@ class View:
 
     def describe(self) -> dict[str, Any]:
         festival = self._festival
-        programs, ledger = festival.programs, festival.observed.ledger
+        programs, ledger, resend = festival.programs, festival.observed.ledger, festival.last_resend
         return {
             "is_scripted": festival.is_scripted,
             "pages": programs.pages,
@@ -44,7 +44,7 @@ class View:
             "cases": [self._case(key, case) for key, case in festival.cases.items()],
             "ledger": ledger and _totals(ledger),
             "is_resending": festival.is_resending,
-            "resend": festival.last_resend and _resend(festival.last_resend),
+            "resend": _resend(resend) if resend and ledger and resend.after["taps"] == ledger["taps"] else None,
         }
 
     def _guide(self) -> list[dict[str, Any]]:
@@ -93,5 +93,4 @@ def _totals(ledger: dict[str, Any]) -> dict[str, Any]:
 
 
 def _resend(resend: Resend) -> dict[str, Any]:
-    totals = {"before": _totals(resend.before), "after": _totals(resend.after)}
-    return {"resent": resend.resent, "new": resend.new, "is_unchanged": resend.is_unchanged, **totals}
+    return {"resent": resend.resent, "new": resend.new, "is_unchanged": resend.is_unchanged, **_totals(resend.after)}

@@ -1,4 +1,4 @@
-"""A page object for the playable festival, which uses the mouse alone."""
+"""A page object for the playable festival."""
 
 import json
 
@@ -60,11 +60,40 @@ class Visitor:
         self.sees(selector)
         self.page.touch(selector)
 
+    def tab_to(self, selector):
+        for _ in range(150):
+            if self.page.run(f"document.activeElement.matches({selector!r})"):
+                return
+            self.page.press("Tab")
+        raise BrowserError(f"Tab does not reach {selector}")
+
+    def press(self, control):
+        self.tab_to(f'[data-control="{control}"]')
+        self.page.press("Enter")
+
+    def is_on(self, control):
+        return self.page.run(f"""document.querySelector('[data-control="{control}"]').ariaChecked === 'true'""")
+
     def switch(self, control, is_on):
-        selector = f'[data-control="{control}"][aria-checked={json.dumps(is_on)}]'
-        if not self.page.run(f"Boolean(document.querySelector({selector!r}))"):
+        if self.is_on(control) != is_on:
             self.click(control)
-        self.sees(f"{selector}:not([aria-disabled=true])")
+        self.sees(f'[data-control="{control}"][aria-checked={json.dumps(is_on)}]:not([aria-disabled=true])')
+
+    def take(self, wristband):
+        self.page.touch(f".wristband:has([value='{wristband}'])")
+        self.sees(f"[value='{wristband}']:checked")
+
+    def present(self, how, wristband, register):
+        """Use the control "tap" or "pull", and return the verdict."""
+        self.take(wristband)
+        self.click(f"{how} {register}")
+        row = f".wristband[aria-busy=false]:has([value='{wristband}']) small"
+        self.sees(row)
+        return self.page.run(f"document.querySelector({row!r}).textContent").partition(" · ")[2]
+
+    def links(self):
+        """Return the addresses of the office, the dashboard and the guest page."""
+        return self.page.run("[...document.querySelectorAll('nav a')].map((link) => link.href)")
 
     def sees(self, selector, words=""):
         self.page.until(f"document.querySelector({selector!r}).textContent.includes({json.dumps(words)})")
@@ -80,7 +109,7 @@ class Visitor:
 
     def order(self, register, *buttons):
         self.screen(register).touch(*buttons)
-        self.screen(register).reads("Tap your wristband")
+        self.screen(register).reads("Tap your wristband.")
 
     def pay(self, register, buttons, wristband, light="green"):
         self.order(register, *buttons)

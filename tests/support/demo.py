@@ -1,0 +1,59 @@
+"""Runs the demo as a terminal would, and checks its proofs with the independent script."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from tests.support.deadline import DEADLINE_S
+from tests.support.processes.programs import eventually
+
+CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
+
+
+def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, str(CHECKER), *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
+
+
+def running_commands(group):
+    """Return a process group's command lines by /proc directory. A process that is not reaped yet has none."""
+    commands = {}
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(ProcessLookupError, FileNotFoundError):
+            if os.getpgid(int(process.name)) == group and (line := (process / "cmdline").read_text()):
+                commands[process] = line.split("\0")
+    return commands
+
+
+def listening_hosts(group):
+    """Return the local addresses of a process group's TCP and UDP sockets. IPv6 ones stay in hexadecimal."""
+    files = set()
+    for process in running_commands(group):
+        for descriptor in process.glob("fd/*"):
+            with suppress(FileNotFoundError):
+                files.add(str(descriptor.readlink()))
+    tables = [table for name in ("tcp", "tcp6", "udp", "udp6") if (table := Path("/proc/net", name)).exists()]
+    rows = [row.split() for table in tables for row in table.read_text().splitlines()[1:]]
+    hosts = {row[1].partition(":")[0] for row in rows if f"socket:[{row[9]}]" in files}
+    return {socket.inet_ntoa(bytes.fromhex(host)[::-1]) if len(host) == 8 else host for host in hosts}
+
+
+@contextmanager
+def interrupted_demo(*python_arguments, **environment):
+    """Yield a demo's process, then press Ctrl-C. It must exit quietly, and leave no process behind."""
+    command, pipes = [sys.executable, *python_arguments], {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, **pipes, env=os.environ | environment, start_new_session=True) as demo:
+        try:
+            yield demo
+            assert any("office" in words for words in running_commands(demo.pid).values())
+        finally:
+            os.killpg(demo.pid, signal.SIGINT)
+            sys.stderr.write(errors := demo.communicate(timeout=2 * DEADLINE_S)[1].decode())
+    assert (errors, demo.returncode) == ("", 0)
+    assert not [words for words in running_commands(demo.pid).values() if words[0] == sys.executable]
+    # Importing nfcpy runs the C compiler to find a library, and an interrupted compiler may outlive its parent.
+    eventually(lambda: not running_commands(demo.pid))
