@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import signal
 import sys
 import tempfile
 from collections.abc import Callable
@@ -14,16 +13,15 @@ from mesh.core.access_code import access_link
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.screen.page_protocol import RegisterInfo
 from tests.support.browser.chromium import Chromium
+from tests.support.browser.festival_pictures import picture_crowd, picture_guide
 from tests.support.browser.scripted_page import still_page
 from tests.support.browser.staff_pictures import picture_staff_page
 from tests.support.browser.touch_screen import Fingers
 from tests.support.guest_page import GuestEvent, create_office, serving
-from tests.support.processes.programs import Program
 from tests.support.register.price_lists import OFTEN, products
 
 OUTPUT: Final = Path(__file__).resolve().parents[1] / "docs" / "pictures"
 BYTES_MAX: Final = 150_000
-DASHBOARD_BYTES_MAX: Final = 200_000
 BROWSER_OPTIONS: Final = ("--autoplay-policy=no-user-gesture-required", "--disable-lcd-text")
 CHOICES: Final = (Choice.SALE, Choice.TOP_UP, Choice.VOID)
 PAYMENT_METHODS: Final = ("cash", "card")
@@ -56,7 +54,8 @@ def main(names: list[str]) -> None:
         "register": lambda browser, _: picture_register(browser),
         "staff": lambda browser, place: picture_staff_page(browser, place, OUTPUT),
         "guest-page": lambda browser, place: picture_guest_page(browser, place, OUTPUT / "guest-page.png"),
-        "demo": lambda browser, _: picture_demo(browser, OUTPUT / "dashboard.png", OUTPUT / "office.png"),
+        "guide": lambda browser, _: picture_guide(browser, OUTPUT),
+        "crowd": lambda browser, _: picture_crowd(browser, OUTPUT),
     }
     assert parts.keys() >= set(names), f"choose from {', '.join(parts)}"
     chromium = shutil.which("chromium")
@@ -86,31 +85,6 @@ def picture_guest_page(browser: Chromium, directory: Path, path: Path) -> None:
         page = browser.open(access_link(url, event.settings.access_key, event.band.card), 390, 844)
         page.until("document.getElementById('history') && document.readyState === 'complete'")
         page.picture(path)
-
-
-def picture_demo(browser: Chromium, path: Path, office_path: Path) -> None:
-    """Take the pictures in the demo's second round, when the south is silent and the first clone has been caught."""
-    with Program("mesh.cli:main", "demo", "--watch", "--json") as demo:
-        try:
-            page = browser.open(demo.until("dashboard")["address"], 1280, 740)
-            office_address = demo.until("office")["address"]
-            page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
-            page.call("Emulation.setScrollbarsHidden", hidden=True)
-            page.call("Page.bringToFront")
-            while demo.until("step") != {"event": "step", "round": 2, "step": "walk"}:
-                pass
-            page.until("document.querySelector('.case') && document.querySelectorAll('.map .silent').length === 2")
-            page.picture(path)
-            page.navigate(office_address)
-            page.until("document.querySelector('#report .case') && document.querySelector('nav')")
-            page.navigate(office_address.partition("#")[0] + "sales")
-            page.until("document.querySelector('.chart') && document.readyState === 'complete'")
-            page.picture(office_path)
-        finally:
-            demo.process.send_signal(signal.SIGINT)
-            demo.wait()
-    for picture in (path, office_path):
-        assert picture.stat().st_size <= DASHBOARD_BYTES_MAX, f"{picture.name} is too large for a README"
 
 
 if __name__ == "__main__":

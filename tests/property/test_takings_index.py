@@ -43,6 +43,9 @@ def assert_current(directory, held, scope=WHOLE_EVENT, nights=None):
     index = updated(directory, held, nights)
     found, expected = index.report(scope.night, no_name), compute_takings(stored_shifts(held, scope), start_of_hour)
     assert (found.hours, found.products) == (expected.hours, expected.products)
+    hours, minutes = dict(expected.by_hour()), index.by_minute(scope.night)
+    is_short = bool(hours) and max(hours) - min(hours) <= 3_600_000
+    assert (bool(minutes), sum(dict(minutes).values())) == (is_short, expected.total().turnover_minor * is_short)
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(16), quick=2))

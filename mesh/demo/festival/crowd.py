@@ -67,8 +67,8 @@ class Crowd:
             return
         if self._guests and self.random.random() >= _CASH_SHARE:
             await self._pay(counter, self._guests.pop(self.random.randrange(len(self._guests))))
-        else:
-            await counter.type("cash")
+        elif (response := await counter.type("cash")) is not None and response.event != "paid":
+            await counter.type("cancel")  # The visitor has closed the drawer.
 
     async def _pay(self, counter: Counter, guest: Wristband) -> None:
         await counter.tap(guest)

@@ -1,0 +1,88 @@
+"""The README's pictures, taken from the playable festival."""
+
+import base64
+import time
+from contextlib import contextmanager
+from io import BytesIO
+
+from PIL import Image
+
+from tests.support.browser.festival import Visitor
+from tests.support.demo import interrupted_demo
+from tests.support.processes.programs import parse_event
+
+BYTES_MAX = 200_000
+ANIMATION_BYTES_MAX = 2_000_000
+SCENE_S = 1.8
+CROWD_MINUTES = 11
+"""Enough columns to fill the office's chart."""
+
+
+@contextmanager
+def visit(browser):
+    with interrupted_demo("-m", "mesh", "demo", "--play", "--json") as demo:
+        visitor = Visitor(browser, parse_event(demo.stdout.readline())["address"])
+        visitor.page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
+        visitor.page.call("Emulation.setScrollbarsHidden", hidden=True)
+        yield visitor
+        visitor.page.navigate("about:blank")
+
+
+def picture_guide(browser, output):
+    """Film the guide from the clone to its decline."""
+    frames = []
+
+    def film(scene):
+        is_caught = scene == "before walk Main Bar"
+        end = time.monotonic() + SCENE_S * (2 if is_caught or scene.startswith("red") else 1)
+        while (now := time.monotonic()) < end:
+            image = Image.open(BytesIO(base64.b64decode(visitor.page.screenshot()))).convert("RGB")
+            frames.append((image, round(1000 * (time.monotonic() - now))))
+        if is_caught:
+            visitor.page.picture(output / "festival.png")
+
+    with visit(browser) as visitor:
+        steps = visitor.play_guide()
+        assert "Outage" in steps
+        visitor.screen("Main Bar").reads("Ready")
+        visitor.look = film
+        assert "Decline" in steps
+    save_animation(frames, output / "festival.gif")
+
+
+def save_animation(frames, path):
+    """All frames share one palette, so that the file stores only what changes."""
+    images, durations_ms = zip(*frames, strict=True)
+    samples, (width, height) = images[:: len(images) // 12], images[0].size
+    strip = Image.new("RGB", (width, height * len(samples)))
+    for index, image in enumerate(samples):
+        strip.paste(image, (0, height * index))
+    palette = strip.quantize(255, Image.Quantize.MAXCOVERAGE, kmeans=1000)
+    first, *rest = (image.quantize(palette=palette, dither=Image.Dither.NONE) for image in images)
+    first.save(path, save_all=True, append_images=rest, duration=durations_ms, loop=0)
+    assert path.stat().st_size < ANIMATION_BYTES_MAX, f"{path.name} is too large for a README"
+
+
+def picture_crowd(browser, output):
+    """Take the office once the crowd has filled its chart, and the dashboard once the south is silent again."""
+    with visit(browser) as visitor:
+        page, (office, dashboard, _) = visitor.page, visitor.links()
+        festival = page.run("location.href")
+        assert "Courier" in visitor.play_guide()
+        visitor.sees("[aria-label='Courier, done']")
+        visitor.switch("network south", True)
+        visitor.switch("crowd", True)
+        page.navigate(office)
+        visitor.sees("#report .case")
+        time.sleep(60 * CROWD_MINUTES)
+        page.navigate(office.partition("#")[0] + "sales")
+        page.until("document.querySelector('.chart') && document.readyState === 'complete'")
+        page.picture(output / "office.png")
+        page.navigate(festival)
+        visitor.wait_until_ready()
+        visitor.switch("network south", False)
+        page.navigate(dashboard)
+        page.until("document.querySelector('.case') && document.querySelector('.map .silent')")
+        page.picture(output / "dashboard.png")
+    for name in ("office.png", "dashboard.png"):
+        assert (output / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
