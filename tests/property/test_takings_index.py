@@ -63,6 +63,23 @@ def test_faulty_logs_that_grow_in_random_steps(tmp_path, seed):
     assert_current(tmp_path, hold(evening, [log.fork(1 + len(log.entries) // 2) for log in evening.logs]))
 
 
+def test_sales_are_kept_by_minute_until_a_third_hour(tmp_path):
+    venue = Venue()
+    bar = RegisterLog(venue)
+    start_ms = start_of_hour(bar.log.time_ms)
+
+    def sell_at(second, price):
+        bar.log.time_ms = start_ms + 1000 * second
+        bar.sell([line(price)], cash(price))
+        minutes = updated(tmp_path, HeldLogs(venue, [bar.log])).by_minute(None)
+        return {(time_ms - start_ms) // 60_000: minor for time_ms, minor in minutes}
+
+    assert sell_at(0, 300) == {0: 300}
+    assert sell_at(59, 450) == {0: 750}
+    assert sell_at(7199, 200) == {0: 750, 119: 200}
+    assert sell_at(7200, 100) == sell_at(60, 100) == {}
+
+
 def test_only_new_entries_are_read_unless_they_refer_to_earlier_ones(tmp_path):
     venue = Venue()
     bar, band = RegisterLog(venue), Wristband(venue, 1)

@@ -192,7 +192,7 @@ def test_books_are_right_after_the_controls_were_used_at_random(browser, served,
         by_crowd[approval["operation"]] += approval["amount_minor"]
     ledger, sold = read_ledger(festival.programs.site), sum(visitor.paid[bar] for bar in MENUS)
     assert sold > 0 and ledger["sales_minor"] == sold + by_crowd["sale"]
-    assert ledger["accounts"]["till_cash"] == visitor.paid["Till"] + by_crowd["top-up"]
+    assert ledger["accounts"]["top_up_cash"] == visitor.paid["Till"] + by_crowd["top-up"]
     (clone,) = festival.tray.clones
     images = set(festival.programs.site.glob("wristband-*")) - {clone.original.image}
     owed = [one["left_minor"] for one in ledger["left"] if one["card"] != clone.original.card.hex()]

@@ -90,6 +90,9 @@ class Counter:
     async def order(self, command: str) -> bool:
         """Type an order, and return True if the register now waits for its payment."""
         line = await self.type(command)
+        if line is not None and event("amber", notice="sold_before_restart")(line):
+            await self.type("served")
+            line = await self.type(command)
         return line is not None and event("amber", notice="armed")(line)
 
     async def type(self, command: str) -> OutputLine | None:

@@ -62,9 +62,9 @@ class Crowd:
     async def _buy(self, counter: Counter) -> None:
         menu = [product for product in PRODUCTS if product.bar == counter.name]
         items = self.random.choices(menu, [product.stock for product in menu], k=self.random.choice(_ITEMS))
-        self.orders_left -= 1
         if not await counter.order("order " + ", ".join(product.name for product in items)):
             return
+        self.orders_left -= 1
         if self._guests and self.random.random() >= _CASH_SHARE:
             await self._pay(counter, self._guests.pop(self.random.randrange(len(self._guests))))
         elif (response := await counter.type("cash")) is not None and response.event != "paid":

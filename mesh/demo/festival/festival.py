@@ -73,7 +73,8 @@ class Festival:
         for _ in range(_FIRST_WRISTBANDS):
             self.tray.add()
         for counter in self.counters.values():
-            await self.programs.children[counter.name].send_line("float 150")
+            reader = self.programs.children[counter.name]
+            await reader.expect(event("drawer"), "its drawer is open", since=await reader.send_line("float 150"))
             self.tasks.start_soon(self.crowd.queue_at, counter)
         self.tasks.start_soon(self._observe, Observer(self.programs.site, with_courier=is_scripted))
         await self.until(lambda: all(self.observed.is_linked(*link) for link in LINKS), "the devices to connect")
