@@ -9,7 +9,6 @@ from functools import partial
 import trio
 
 from mesh.demo.event import LOOPBACK
-from mesh.shell.net.connection import ConnectionGuard
 
 StreamHandler = Callable[[trio.SocketStream], Awaitable[None]]
 
@@ -40,7 +39,7 @@ class Route:
                 await self._switched.wait()
         if self.port is None:
             return
-        with trio.CancelScope() as scope, ConnectionGuard():
+        with trio.CancelScope() as scope, suppress(OSError, trio.BrokenResourceError):
             self._connections.add(scope)
             try:
                 async with await trio.open_tcp_stream(LOOPBACK, self.port) as upstream:

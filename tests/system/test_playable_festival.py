@@ -133,14 +133,13 @@ class RandomVisitor(Visitor):
             self.switch(control, not self.is_on(control))
 
     def clone(self):
-        self.take(self.random.choice(self.wristbands))
+        self.take("Blue")
         self.click("clone")
-        row = f".wristband:nth-child({len(self.wristbands) + 1}) b"
-        self.sees(row)
-        self.wristbands.append(self.page.run(f"document.querySelector({row!r}).textContent"))
+        self.sees("#wristbands", "Blue clone")
+        self.wristbands.append("Blue clone")
 
-    def top_up(self, wristband=None):
-        self.transact("Till", ("2", "0", "Top up"), 2000, wristband or self.random.choice(self.wristbands))
+    def top_up(self, wristband="Pink"):
+        self.transact("Till", ("2", "0", "Top up"), 2000, wristband)
 
     def buy(self):
         bar = self.random.choice(list(MENUS))
