@@ -76,7 +76,7 @@ class Counter:
         """True if the register's latest screen asks for a wristband."""
         output = self.programs.children[self.name].output
         line = next((line for line in reversed(output) if line.event in _VERDICTS or line.event == "paid"), None)
-        return line is not None and (line.event == "red" or line.fields.get("notice") in _ASKS_FOR_TAP)
+        return line is not None and line.fields.get("notice") in _ASKS_FOR_TAP
 
     def attend(self) -> None:
         self._attended_until = trio.current_time() + ATTENDED_S

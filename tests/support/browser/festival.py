@@ -114,8 +114,8 @@ class Visitor:
     def pay(self, register, buttons, wristband, light="green"):
         self.order(register, *buttons)
         self.follow(f"tap {register}", wristband)
-        self.screen(register).page.until(f"document.querySelector('.faces').dataset.light === {light!r}")
         self.look(f"{light} at {register}")
+        self.screen(register).page.until(f"document.querySelector('.faces').dataset.light === {light!r}")
 
     def play_guide(self):
         """Top up 50.00, and buy for 9.00 and 6.50 at Main Bar and for 9.00 at Beach Bar. Yield each finished step."""
