@@ -60,7 +60,7 @@ class _Round:
             await self._pay(TILL, "topup 50", wristband)
         await self._pay(MAIN_BAR, "order 2 lager, pretzel", guest)
         self.festival.network.set_connected(SOUTH, False)
-        self.stage.narrate("The south loses its network, and soon shows as silent.")
+        self._narrate("The south loses its network, and soon shows as silent.")
         await self._pay(BEACH_BAR, "order spritz, water", guest)
 
     async def _clone(self, original: Wristband) -> Wristband:
@@ -68,7 +68,7 @@ class _Round:
         clone = await self.festival.tray.clone(original)
         await self._pay(MAIN_BAR, "order pale ale", original)
         await self._pay(BEACH_BAR, "order mojito", clone)
-        self.stage.narrate("Original and clone both paid: neither zone has the other's logs.")
+        self._narrate("Original and clone both paid: neither zone has the other's logs.")
         return clone
 
     async def _carry(self, guest: Wristband, clone: Wristband) -> None:
@@ -83,18 +83,18 @@ class _Round:
         await self._walk(MAIN_BAR, clone)
         if (await self._tap(BEACH_BAR, "order spritz", clone)).get("reason") != "held":
             raise DemoFailed(f"{BEACH_BAR} did not decline the clone as blocked")
-        self.stage.narrate(f"The clone is DECLINED at {BEACH_BAR}, still offline.")
+        self._narrate(f"The clone is DECLINED at {BEACH_BAR}, still offline.")
         self.output.emit("caught", None, round=self.number)
         await trio.sleep(3 * STEP_S)
         await self.festival.counters[BEACH_BAR].type("cancel")
 
     async def _settle(self) -> None:
-        self.stage.act("5. The network returns, and the gateway resends everything")
+        self._act("5. The network returns, and the gateway resends everything")
         self.festival.network.set_connected(SOUTH, True)
         await self.festival.resend()
         if (resend := self.festival.last_resend) is None or not resend.is_unchanged:
             raise DemoFailed("resending changed the ledger")
-        self.stage.narrate(f"{resend.resent} entries are resent, and the ledger is unchanged.")
+        self._narrate(f"{resend.resent} entries are resent, and the ledger is unchanged.")
         await trio.sleep(2 * STEP_S)
 
     async def _resolve_earlier_cases(self) -> None:
@@ -102,8 +102,9 @@ class _Round:
         listed = await run("cases", "list", "--dir", str(directory_of(programs.site, GATEWAY)), "--json")
         for case in json.loads(listed)["cases"]:
             if case["resolution"] is None:
-                await run("cases", "resolve", case["id"], "credit", "--keep", MAIN_BAR, *programs.office_options())
-                self.stage.narrate("A manager resolves the previous case, and credits the guest.")
+                options = programs.office_options(GATEWAY)
+                await run("cases", "resolve", case["id"], "credit", "--keep", MAIN_BAR, *options)
+                self._narrate("A manager resolves the previous case, and credits the guest.")
 
     async def _walk(self, bar: str, clone: Wristband) -> None:
         festival, here = self.festival, self.festival.network.courier_at
@@ -111,14 +112,14 @@ class _Round:
         festival.network.walk(bar)
         await festival.programs.children[COURIER].send_line(f"walk {ZONES[bar]}")
         await festival.until(lambda: bar in festival.informed_bars(clone), f"{bar} to detect the double spend")
-        self.stage.narrate(f"{bar} detects a DOUBLE SPEND, and blocks the wristband.")
+        self._narrate(f"{bar} detects a DOUBLE SPEND, and blocks the wristband.")
         await trio.sleep(STEP_S)
 
     async def _pay(self, register: str, order: str, wristband: Wristband) -> None:
         verdict = await self._tap(register, order, wristband)
         if verdict["event"] != "green":
             raise DemoFailed(f"{register} declined '{order}': {verdict.get('staff')}")
-        self.stage.narrate(f"{register} approves {format_money(verdict['amount_minor'])}.")
+        self._narrate(f"{register} approves {format_money(verdict['amount_minor'])}.")
         await trio.sleep(STEP_S)
 
     async def _tap(self, register: str, order: str, wristband: Wristband) -> dict[str, Any]:
@@ -133,4 +134,12 @@ class _Round:
 
     def _begin(self, step: str, title: str) -> None:
         self.output.emit("step", None, round=self.number, step=step)
+        self._act(title)
+
+    def _act(self, title: str) -> None:
+        self.festival.narration = title.partition(". ")[2], ""
         self.stage.act(title)
+
+    def _narrate(self, text: str) -> None:
+        self.festival.narration = self.festival.narration[0], text
+        self.stage.narrate(text)

@@ -70,8 +70,10 @@ def read_ledger(site):
 
 def test_guide_is_played_by_clicks_and_the_ledger_has_what_was_spent(browser, tmp_path):
     def look(step):
-        for size in ((1920, 1080), (1280, 800)):
+        for size in ((1920, 1080), (1366, 650), (1280, 800)):
             visitor.page.resize(*size)
+            visitor.page.next_frame()
+            visitor.screen("Main Bar").reads("Pretzel")
             assert visitor.page.run(OVERFLOWING) == [], (step, size)
 
     (tmp_path / "device.toml").write_text("a real event's settings must not be read")
@@ -93,7 +95,7 @@ def test_guide_is_played_by_clicks_and_the_ledger_has_what_was_spent(browser, tm
                 for node in ("Main Bar", "Beach Bar", "Ledger"):
                     visitor.sees(f"[data-node='{node}']", "1 payment behind")
                 visitor.sees("#case", "None so far")
-        visitor.sees("#resent", "0 new. Unchanged: EUR 24.50")
+        visitor.sees("#resent", "0 new.\nUnchanged: EUR 24.50")
         look("end")
 
         ledger = read_ledger(site)
@@ -114,7 +116,7 @@ def test_guide_is_played_by_clicks_and_the_ledger_has_what_was_spent(browser, tm
         visitor.sees("body", "25.50")
         visitor.page.navigate(office)
         visitor.sees("#report .case")
-        for path, words in {"sales": "Mojito", "traders": "Sunset Drinks", "lists": "Pale ale"}.items():
+        for path, words in {"sales": "Mojito", "traders": "Sunset Drinks", "lists": "3 of 3 up to date"}.items():
             visitor.page.navigate(office.partition("#")[0] + path)
             visitor.sees("body", words)
     assert not site.exists() and not (tmp_path / "state").exists()
@@ -213,7 +215,7 @@ def test_keyboard_alone_tops_up_and_starts_again(browser, served):
     visitor.sees(".next[data-control='tap Till']")
     for control in ("tap Till", "network south", "walk Gateway"):
         visitor.press(control)
-    visitor.sees(".wristband", "EUR 20.00")
+    visitor.sees(".wristband", "20.00")
     visitor.phone.reads("Gateway, gate")
     eventually(lambda: visitor.ticked() == ["Top-up", "Outage"])
 
@@ -226,7 +228,7 @@ def test_keyboard_alone_tops_up_and_starts_again(browser, served):
     visitor.pay("Till", ("1", "5", "Top up"), "Blue")
     visitor.pay("Main Bar", ("Cola", "Pay"), "Blue")
     visitor.sees("#sales", "EUR 4.00")
-    visitor.sees("#taps", "2 taps")
+    visitor.sees(".wristband", "11.00")
 
 
 def fetch(address, path="/", body=None, **headers):

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import math
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 import trio
 
@@ -35,10 +39,10 @@ class Wristband:
     serial: str
     card: bytes = b""
     balance_minor: int | None = None
-    approvals: int = 0
-    approved_at: str = ""
-    is_rejected: bool = False
-    """True if a reader has found it to be a copy, blocked or replaced."""
+    approvals: tuple[str, ...] = ()
+    """The registers that have approved its taps, in order."""
+    rejection: str = ""
+    """The reason, once a reader has found it to be a copy, blocked or replaced."""
     verdict: OutputLine | None = None
     """The end of its latest tap, or None if the reader did not respond."""
 
@@ -46,11 +50,12 @@ class Wristband:
         if self.verdict is None or verdict.event != "amber":  # Staff may have cancelled a declined order at once.
             self.verdict = verdict
         self.card = bytes.fromhex(verdict.fields.get("card", "")) or self.card
-        self.is_rejected |= verdict.fields.get("reason") in _REJECTIONS
+        if verdict.fields.get("reason") in _REJECTIONS:
+            self.rejection = verdict.fields["reason"]
         if verdict.event in {"green", "balance"}:
             self.balance_minor = verdict.fields["balance_minor"]
         if verdict.event == "green":
-            self.approvals, self.approved_at = self.approvals + 1, register
+            self.approvals += (register,)
 
 
 @dataclass(slots=True)
@@ -86,6 +91,10 @@ class Counter:
         # The status has no last line of its own, so the help marks its end.
         line = await self._ask("status\nhelp", lambda line: line.event in {"waiting", "unfinished", "help"})
         return line is not None and line.event == "help"
+
+    async def read_menu(self) -> list[int]:
+        """Return the numbers of the products on the register's first tab, or nothing if it does not respond."""
+        return await trio.to_thread.run_sync(_fetch_menu, self.programs.pages[self.name], abandon_on_cancel=True)
 
     async def order(self, command: str) -> bool:
         """Type an order, and return True if the register now waits for its payment."""
@@ -124,6 +133,14 @@ class Counter:
             with suppress(trio.BrokenResourceError):
                 return await reader.wait_for(_RESPONSE_S_MAX, is_response, since=await reader.send_line(command))
         return None
+
+
+def _fetch_menu(page: str) -> list[int]:
+    with suppress(OSError, HTTPException), closing(HTTPConnection(urlsplit(page).netloc)) as connection:
+        connection.request("GET", "/prices")
+        if (response := connection.getresponse()).status == HTTPStatus.OK:
+            return list(json.load(response)["often"])
+    return []
 
 
 def _is_verdict(line: OutputLine) -> bool:

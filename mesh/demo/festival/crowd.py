@@ -10,7 +10,7 @@ from typing import Final, NoReturn
 import trio
 
 from mesh.demo.festival.counters import Counter, Wristband
-from mesh.demo.festival.site import PRODUCTS, TILL
+from mesh.demo.festival.site import TILL
 from mesh.demo.festival.tray import blank_wristband
 
 ORDERS_MAX: Final = 1000
@@ -60,9 +60,11 @@ class Crowd:
             await self._pay(counter, blank_wristband("Guest", self.site, self.random))
 
     async def _buy(self, counter: Counter) -> None:
-        menu = [product for product in PRODUCTS if product.bar == counter.name]
-        items = self.random.choices(menu, [product.stock for product in menu], k=self.random.choice(_ITEMS))
-        if not await counter.order("order " + ", ".join(product.name for product in items)):
+        if not (menu := await counter.read_menu()):
+            return
+        popularity = [1 / rank for rank in range(1, len(menu) + 1)]
+        items = self.random.choices(menu, popularity, k=self.random.choice(_ITEMS))
+        if not await counter.order("order " + ", ".join(f"#{number}" for number in items)):
             return
         self.orders_left -= 1
         if self._guests and self.random.random() >= _CASH_SHARE:

@@ -39,7 +39,7 @@ function addNode(name, height) {
     );
   }
   const badge = append(node, "g", { class: "badge", transform: `translate(48 ${top + 13})` });
-  append(badge, "title", {}, "Has the proof of the latest double spend");
+  append(badge, "title", {}, "Has detected the latest double spend");
   append(badge, "circle", { r: 8 });
   append(badge, "text", { y: 4.5, "text-anchor": "middle" }, "!");
   return node;
@@ -66,6 +66,7 @@ function noteOf(name, state) {
   const { missing } = state.nodes[name];
   const own = state.links.filter(({ ends }) => ends.includes(name)).map((link) => link.state);
   if (state.registers[name]?.power === "off") return "No power";
+  if (state.nodes[name].is_revoked) return "Revoked";
   if (own.includes("connecting") && !own.includes("up")) return "Reconnecting…";
   return missing ? `${plural(missing, "payment")} behind` : "Up to date";
 }

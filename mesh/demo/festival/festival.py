@@ -61,6 +61,8 @@ class Festival:
         self.cases: dict[str, Case] = {}
         self.last_resend: Resend | None = None
         self.is_resending = False
+        self.narration = "", ""
+        """A script's current act, and its latest line."""
         self._has_observed = trio.Event()
 
     @property
@@ -116,6 +118,9 @@ class Festival:
         finally:
             self.is_resending = self.crowd.is_paused = False
 
+    def can_link(self, link: tuple[str, str]) -> bool:
+        return self.network.is_possible(link) and not any(map(self.observed.is_revoked, link))
+
     def has(self, name: str, payment: Payment) -> bool:
         """Return True if a device, the ledger or the courier has stored a payment."""
         if name != COURIER or self.is_scripted:
@@ -141,7 +146,7 @@ class Festival:
     def _is_quiet(self) -> bool:
         """Return True if nobody is paying, and the ledger has the payments of every device that can reach it."""
         self._require_uplink()
-        sources = [GATEWAY, *(name for name in REGISTERS if self.network.is_possible((name, GATEWAY)))]
+        sources = [GATEWAY, *(name for name in REGISTERS if self.can_link((name, GATEWAY)))]
         is_paying = any(counter.turn.locked() for counter in self.counters.values())
         return not is_paying and all(self.observed.has_all(LEDGER, source) for source in sources)
 

@@ -9,7 +9,7 @@ const FINISHED = {
 let chosen = ""; // The step that the visitor has picked out of order.
 
 // Returns the hint that is shown, if any.
-export function drawGuide({ guide, is_scripted: isScripted }) {
+export function drawGuide({ guide, is_scripted: isScripted, narration }) {
   const open = guide.filter((step) => step.hint);
   const current = open.find((step) => step.title === chosen) ?? open[0];
   const list = query("#guide ol");
@@ -20,11 +20,18 @@ export function drawGuide({ guide, is_scripted: isScripted }) {
       "data-done": !step.hint,
     });
   }
-  setText(query("#hint"), isScripted ? "A script is playing." : (current?.hint ?? FINISHED).text);
-  setText(query("#lesson"), (current ?? (isScripted ? guide.at(-1) : FINISHED)).lesson);
-  const next = current && !isScripted ? control(current.hint.control) : null;
+  const [hint, lesson] = isScripted ? narration : [(current?.hint ?? FINISHED).text, (current ?? FINISHED).lesson];
+  setText(query("#hint"), hint);
+  setText(query("#lesson"), lesson);
+  query("#guide ol").hidden = isScripted;
+  return isScripted ? null : current?.hint;
+}
+
+// Highlights the hint's control, or first its wristband if the visitor holds another.
+export function highlight(hint, selected) {
+  const needsOther = hint?.wristband && hint.wristband !== selected.name && !hint.control.startsWith("screen");
+  const next = hint && control(needsOther ? `take ${hint.wristband}` : hint.control);
   for (const one of document.querySelectorAll("[data-control]")) one.classList.toggle("next", one === next);
-  return current?.hint;
 }
 
 function addStep(list, title) {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from mesh.demo.event import SOUTH
@@ -10,7 +10,6 @@ from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Festival
 from mesh.demo.festival.site import (
     BARS,
-    BEACH_BAR,
     COURIER,
     GATEWAY,
     MAIN_BAR,
@@ -68,11 +67,12 @@ def _courier(festival: Festival) -> Hint | None:
 
 
 def _decline(festival: Festival) -> Hint | None:
-    if "held" in festival.tray.outcomes:
+    if festival.tray.outcomes & {"held", "copy"}:
         return None
-    for clone in reversed(festival.tray.clones):
-        if bars := festival.informed_bars(clone.copy):
-            return _buy(festival, bars[-1], clone.copy)
+    for original, copy, _ in reversed(festival.tray.clones):
+        if (bars := festival.informed_bars(copy)) and "replaced" not in {copy.rejection, original.rejection}:
+            # The office may have unblocked either one. If that one pays, the other is next.
+            return _buy(festival, bars[-1], min(copy, original, key=lambda one: len(one.approvals)))
     return _get_caught(festival)
 
 
@@ -91,32 +91,41 @@ def _settlement(festival: Festival) -> Hint | None:
 def _get_caught(festival: Festival) -> Hint:
     """Lead from wherever the visitor is to a double spend that both bars learn of by courier."""
     if hint := _outage(festival):
-        return hint
+        return hint._replace(text=f"This step needs an outage. {hint.text}")
     for clone in reversed(festival.tray.clones):
-        if _is_spent_twice(clone):
-            if len(informed := festival.informed_bars(clone.copy)) < len(BARS):
-                return _power(festival, *BARS) or _carry(festival, clone.copy.card, informed)
-        elif _is_usable(festival, clone.original) and _is_usable(festival, clone.copy):
-            paid = [one for one in (clone.original, clone.copy) if clone.has_paid(one)]
-            bar = BEACH_BAR if paid and paid[0].approved_at != BEACH_BAR else MAIN_BAR
-            return _buy(festival, bar, clone.copy if clone.has_paid(clone.original) else clone.original)
+        if hint := (_carry if _is_spent_twice(clone) else _spend_twice)(festival, clone):
+            return hint
     if (wristband := _funded(festival)) is None:
         return _fund(festival)
-    return Hint(f"Clone {_describe(wristband)}, as a thief would.", "clone", wristband.name)
+    text = "That clone cannot fool a bar any more. Clone {}." if festival.tray.clones else "Clone {}, as a thief would."
+    return Hint(text.format(_describe(wristband)), "clone", wristband.name)
 
 
-def _carry(festival: Festival, card: bytes, informed: list[str]) -> Hint:
-    here, observed = festival.network.courier_at, festival.observed
-    there = BEACH_BAR if here == MAIN_BAR else MAIN_BAR
+def _spend_twice(festival: Festival, clone: Clone) -> Hint | None:
+    """Return None if no bar would accept the wristband that has not paid yet."""
+    wristband = clone.copy if clone.paid_at(clone.original) else clone.original
+    visited = {ZONES[register] for register in clone.paid_at(clone.original) + clone.paid_at(clone.copy)}
+    bar = next((bar for bar in BARS if ZONES[bar] not in visited), None)
+    if bar is None or not (_is_usable(festival, wristband) and _has_enough(wristband)):
+        return None
+    return _buy(festival, bar, wristband)
+
+
+def _carry(festival: Festival, clone: Clone) -> Hint | None:
+    """Fetch the taps that a bar lacks, and deliver them. Return None if both bars know of the double spend."""
+    informed = festival.informed_bars(clone.copy)
+    if (bar := next((bar for bar in reversed(BARS) if bar not in informed), None)) is None:
+        return None
+    taps = (one for one in festival.observed.payments if one.card == clone.copy.card)
+    place = next((tap.register for tap in taps if not (festival.has(bar, tap) or festival.has(COURIER, tap))), bar)
     caught = f"Caught at {informed[0]}! " if informed else ""
-    taps = [one for one in observed.payments if one.card == card and one.register == here][-1:]
-    if not all(festival.has(COURIER, tap) or observed.has(there, tap) for tap in taps):
-        return Hint(f"{caught}Wait while the phone syncs with {here}.", "")
-    return Hint(f"{caught}Walk the courier's phone to {there}.", f"walk {there}")
+    if place == festival.network.courier_at:
+        return _power(festival, place) or Hint(f"{caught}Wait while the phone syncs with {place}.", "")
+    return _power(festival, place) or Hint(f"{caught}Walk the courier's phone to {place}.", f"walk {place}")
 
 
 def _fund(festival: Festival) -> Hint:
-    wristband = next((one for one in festival.tray.wristbands.values() if _is_usable(festival, one)), None)
+    wristband = next(_current_wristbands(festival), None)
     if wristband is None:
         return Hint("Take a new wristband.", "add")
     return _pay(festival, TILL, "At the Till, enter 50 and press Top up.", wristband)
@@ -138,21 +147,37 @@ def _describe(wristband: Wristband) -> str:
 
 
 def _power(festival: Festival, *registers: str) -> Hint | None:
-    dark = next((name for name in registers if not festival.counters[name].has_power), None)
-    return None if dark is None else Hint(f"Restore the power of {dark}.", f"power {dark}")
+    for name in registers:
+        if festival.observed.is_revoked(name):
+            return Hint(f"The office has revoked {name}. Start again to finish the guide.", "restart")
+        if not festival.counters[name].has_power:
+            return Hint(f"Restore the power of {name}.", f"power {name}")
+    return None
 
 
 def _funded(festival: Festival) -> Wristband | None:
-    usable = (one for one in festival.tray.wristbands.values() if _is_usable(festival, one))
-    return next((one for one in usable if (one.balance_minor or 0) >= _ENOUGH_MINOR), None)
+    return next(filter(_has_enough, _current_wristbands(festival)), None)
+
+
+def _has_enough(wristband: Wristband) -> bool:
+    return (wristband.balance_minor or 0) >= _ENOUGH_MINOR
+
+
+def _current_wristbands(festival: Festival) -> Iterator[Wristband]:
+    """Yield the usable wristbands that no clone has overtaken."""
+    wristbands = festival.tray.wristbands.values()
+    for wristband in wristbands:
+        latest = max(len(one.approvals) for one in wristbands if one.serial == wristband.serial)
+        if len(wristband.approvals) == latest and _is_usable(festival, wristband):
+            yield wristband
 
 
 def _is_usable(festival: Festival, wristband: Wristband) -> bool:
-    return not wristband.is_rejected and not festival.informed_bars(wristband)
+    return not wristband.rejection and not festival.informed_bars(wristband)
 
 
 def _is_spent_twice(clone: Clone) -> bool:
-    return clone.has_paid(clone.original) and clone.has_paid(clone.copy)
+    return bool(clone.paid_at(clone.original) and clone.paid_at(clone.copy))
 
 
 STEPS: Final = (

@@ -11,8 +11,8 @@ onPress(query("#open-proof"), showProof);
 
 export function drawLedger({ ledger, resend, is_resending: isResending }) {
   setText(query("#sales"), ledger?.sales ?? "No response");
-  const balance = ledger?.is_balanced ? "balanced" : "NOT BALANCED";
-  setText(query("#taps"), ledger ? `wristband sales\n${plural(ledger.taps, "tap")}, ${balance}` : "");
+  const balance = ledger?.is_balanced ? "Books balanced" : "Books NOT balanced";
+  setText(query("#balance"), ledger ? `in wristband sales\n${balance}` : "");
   setText(
     query("#resent"),
     isResending ? "Waiting for the ledger to catch up, then resending…" : describeResend(resend),
@@ -24,7 +24,7 @@ export function drawLedger({ ledger, resend, is_resending: isResending }) {
 function describeResend(resend) {
   if (!resend) return "The gateway may send an entry many times. The ledger posts it once.";
   const counts = `${resend.resent} entries resent, ${resend.new} new.`;
-  if (resend.is_unchanged) return `${counts} Unchanged: ${resend.sales} before and after.`;
+  if (resend.is_unchanged) return `${counts}\nUnchanged: ${resend.sales} before and after.`;
   return `${counts} Other payments arrived meanwhile, so try again to compare.`;
 }
 

@@ -11,7 +11,7 @@ from mesh.courier.messages import parse_inventory
 from mesh.courier.parcels import ChunkName
 from mesh.demo.event import LOOPBACK
 from mesh.demo.festival.frames import FrameProxy
-from mesh.demo.festival.site import COURIER, GATEWAY, LINKS, MAIN_BAR, REGISTERS
+from mesh.demo.festival.site import COURIER, GATEWAY, LINKS, MAIN_BAR, OFFICE_LINKS, REGISTERS
 from mesh.demo.relay import Route, StreamHandler, listen
 from mesh.errors import PeerError
 from mesh.limits import HANDSHAKE_S_MAX
@@ -38,12 +38,13 @@ class Network:
         self.phone_chunks: set[ChunkName] = set()
         """What the phone last told a device that it carries."""
         self.relays: dict[str | tuple[str, str], str] = {}
-        """HOST:PORT by link, or by the program that it always leads to. The courier's leads to where the courier is."""
+        """HOST:PORT for each link, for the guest page, and for the courier's link to the device that it visits."""
         self.frames: dict[str, str] = {}
         """The address of each register's page, and of the courier's."""
         self._ports: dict[str, Ports] = {}
         self._routes: dict[str | tuple[str, str], Route] = {link: Route(_DIAL_WAIT_S) for link in LINKS}
-        self._routes |= {key: Route(_DIAL_WAIT_S) for key in (GATEWAY, GUEST_PAGE, COURIER)}
+        self._routes |= {key: Route(_DIAL_WAIT_S) for key in (GUEST_PAGE, COURIER)}
+        self._routes |= {link: Route() for link in OFFICE_LINKS}  # The office would wait for a dial that hangs.
         self._screens = {name: Route() for name in REGISTERS}
         self._phone, self._phone_files = Route(), Route()
 
@@ -81,8 +82,10 @@ class Network:
     def _switch(self) -> None:
         for link in LINKS:
             self._routes[link].switch_to(self._ports_of(link[1]).main if self.is_possible(link) else None)
-        for key, name in ((GATEWAY, GATEWAY), (GUEST_PAGE, GUEST_PAGE), (COURIER, self.courier_at)):
-            self._routes[key].switch_to(self._ports_of(name).main)
+        for link, networks in OFFICE_LINKS.items():
+            self._routes[link].switch_to(None if networks & self.cut else self._ports_of(link[1]).main)
+        self._routes[GUEST_PAGE].switch_to(self._ports_of(GUEST_PAGE).main)
+        self._routes[COURIER].switch_to(self._ports_of(self.courier_at).main)
         for name, route in self._screens.items():
             route.switch_to(self._ports_of(name).screen)
         self._phone.switch_to(self._ports_of(self.courier_at).phones)

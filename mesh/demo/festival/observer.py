@@ -15,6 +15,7 @@ from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, ZONES, directory_o
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import TapmeshError
+from mesh.shell.devices.own_revocation import REVOKED_CODE
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
@@ -56,6 +57,9 @@ class Observation:
         if other == LEDGER:
             return any(upstream["reached"] for upstream in status.get("upstreams", ()))
         return any(peer["name"] == other for peer in status.get("peers", ()))
+
+    def is_revoked(self, name: str) -> bool:
+        return any(warning["code"] == REVOKED_CODE for warning in self.statuses.get(name, {}).get("warnings", ()))
 
     @property
     def ledger(self) -> dict[str, Any] | None:

@@ -2,7 +2,7 @@
 import { keepRefreshing, post, request, send } from "./api.js";
 import { drawDiagram } from "./diagram.js";
 import { control, isOn, onPress, query, setAttributes, setSwitch, setText } from "./dom.js";
-import { drawGuide } from "./guide.js";
+import { drawGuide, highlight } from "./guide.js";
 import { drawCase, drawLedger } from "./ledger.js";
 import { attendedRegisters, drawSite } from "./site.js";
 
@@ -17,7 +17,9 @@ function draw() {
     button.disabled = !state || state.is_scripted;
   }
   if (!state) return;
-  const wristband = drawSite(state, drawGuide(state));
+  const hint = drawGuide(state);
+  const wristband = drawSite(state, hint);
+  highlight(hint, wristband);
   drawDiagram(state);
   drawCase(state);
   drawLedger(state);

@@ -81,9 +81,10 @@ class Programs:
         """Return the link in a wristband's QR code."""
         return access_link(self.pages[GUEST_PAGE], self._access_key, wristband)
 
-    def office_options(self) -> tuple[str, ...]:
-        """Return the options for an office command. The office stands beside the gateway, and shares its uplink."""
-        network = ("--no-mdns", "--interface", LOOPBACK, "--peer", self._network.relays[GATEWAY])
+    def office_options(self, *devices: str) -> tuple[str, ...]:
+        """Return the options for an office command that syncs with these devices, and with the ledger."""
+        peers = (f"--peer={self._network.relays[OFFICE, name]}" for name in devices)
+        network = ("--no-mdns", "--interface", LOOPBACK, *peers)
         return "--venue", self._directory(OFFICE), *network, "--ledger", self._uplink
 
     async def _await_exit(self, name: str) -> None:
@@ -112,7 +113,8 @@ class Programs:
         self._network.set_ports(GUEST_PAGE, Ports(ready["port"]))
 
     async def _start_office(self) -> None:
-        ready = await self._start(OFFICE, "office", *self.office_options(), "--port", "0", "--join-port", "0", "--json")
+        options = (*self.office_options(*ZONES), "--port", "0", "--join-port", "0", "--json")
+        ready = await self._start(OFFICE, "office", *options)
         self.pages[OFFICE] = ready["address"]
 
     async def _start(self, name: str, *arguments: str) -> dict[str, Any]:

@@ -3,6 +3,9 @@ import { send } from "./api.js";
 import { control, fromTemplate, isOn, onPress, query, setAttributes, setBusy, setSwitch, setText } from "./dom.js";
 
 const ZONES = { Till: "north", "Main Bar": "north", "Beach Bar": "south" };
+// A register is laid out at this height in pixels, and then scaled. A lower one has room for one product only, and a
+// higher one turns half of its panel towards the guest.
+const SCREEN_HEIGHT = 400;
 const SCREEN_TEXTS = { on: "", off: "has no power", starting: "is starting…" };
 
 const registers = new Map(Object.keys(ZONES).map((name) => [name, addRegister(name)]));
@@ -34,7 +37,10 @@ function addRegister(name) {
   setAttributes(register, { "aria-label": name, "data-register": name });
   register.querySelector("iframe").title = name;
   setText(register.querySelector("h2"), name);
-  register.querySelector(".screen").dataset.control = `screen ${name}`;
+  const screen = register.querySelector(".screen");
+  screen.dataset.control = `screen ${name}`;
+  const fit = ([{ contentRect }]) => screen.style.setProperty("--scale", contentRect.height / SCREEN_HEIGHT || 1);
+  new ResizeObserver(fit).observe(screen);
   for (const command of ["tap", "pull", "power"]) {
     const button = register.querySelector(`.${command}`);
     button.dataset.control = `${command} ${name}`;
@@ -79,11 +85,15 @@ function drawTray(wristbands, hint) {
   while (list.children.length > wristbands.length) list.lastChild.remove();
   for (const [index, { name, number, balance, outcome }] of wristbands.entries()) {
     const row = list.children[index] ?? list.appendChild(fromTemplate("wristband"));
-    setAttributes(row, { "data-colour": colourOf(name), "data-clone": name !== colourOf(name) });
+    setAttributes(row, {
+      "data-colour": colourOf(name),
+      "data-clone": name !== colourOf(name),
+      "data-control": `take ${name}`,
+    });
     setAttributes(row.control, { value: name });
     setText(row.querySelector("b"), name);
-    setText(row.querySelector("data"), balance ?? "Blank");
-    setText(row.querySelector("small"), [number || "Not used yet", outcome].filter(Boolean).join(" · "));
+    setText(row.querySelector("data"), balance?.split(" ").at(-1) ?? "Blank");
+    setText(row.querySelector("small"), [number || "Not issued", outcome].filter(Boolean).join(" · "));
   }
   // A new wristband, or one that the guide starts to ask for, is put in the visitor's hand.
   const suggestion = hint?.wristband ?? "";

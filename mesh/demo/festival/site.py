@@ -40,6 +40,8 @@ LINKS: Final = {
     (GATEWAY, LEDGER): {UPLINK},
 }
 """The networks that each link needs. Its first device dials the second."""
+OFFICE_LINKS: Final = {(OFFICE, name): {zone} for name, zone in ZONES.items()}
+"""The office stands beside the gateway, and reaches the same devices."""
 _ROLES: Final = {
     TILL: Role.TILL,
     MAIN_BAR: Role.READER,
@@ -55,7 +57,6 @@ class Product(NamedTuple):
     vat: str
     bar: str
     stock: int
-    """The crowd orders in the same proportions."""
 
 
 PRODUCTS: Final = (

@@ -24,11 +24,11 @@ class NotPossible(LocalError):
 class Clone(NamedTuple):
     original: Wristband
     copy: Wristband
-    approvals: int
-    """The original's approvals before it was cloned. Each wristband that has more has spent the same balance."""
+    shared: int
+    """The number of approvals before the cloning. If both wristbands have more, they have spent the same balance."""
 
-    def has_paid(self, wristband: Wristband) -> bool:
-        return wristband.approvals > self.approvals
+    def paid_at(self, wristband: Wristband) -> tuple[str, ...]:
+        return wristband.approvals[self.shared :]
 
 
 def blank_wristband(name: str, site: Path, random: Random) -> Wristband:
@@ -70,7 +70,7 @@ class Tray:
         number = sum(one.serial == original.serial for one in self.wristbands.values())
         name = f"{original.name.split()[0]} clone" + (f" {number}" if number > 1 else "")
         self.wristbands[name] = copy = replace(original, name=name, image=image, verdict=None)
-        self.clones.append(Clone(original, copy, original.approvals))
+        self.clones.append(Clone(original, copy, len(original.approvals)))
         return copy
 
     async def tap(self, wristband: Wristband, counter: Counter, *, pull_away: bool = False) -> None:

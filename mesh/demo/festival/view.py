@@ -13,7 +13,7 @@ from mesh.demo.festival.site import COURIER, LEDGER, LINKS, ZONES
 from mesh.views.wristbands.number import wristband_number
 
 _LATEST_PAYMENTS: Final = 8
-_OUTCOMES: Final = {"green": "Approved", "red": "Declined", "objection": "Declined", "amber": "Unfinished"}
+_OUTCOMES: Final = {"green": "Approved", "red": "Declined", "objection": "Declined", "hold_again": "Unfinished"}
 
 
 class View:
@@ -28,6 +28,7 @@ class View:
         programs, ledger, resend = festival.programs, festival.observed.ledger, festival.last_resend
         return {
             "is_scripted": festival.is_scripted,
+            "narration": festival.narration,
             "pages": programs.pages,
             "stopped": programs.stopped(),
             "guide": self._guide(),
@@ -59,13 +60,14 @@ class View:
             "name": wristband.name,
             "number": wristband_number(wristband.card) if wristband.card else "",
             "balance": None if wristband.balance_minor is None else format_money(wristband.balance_minor),
-            "outcome": wristband.verdict and _OUTCOMES.get(wristband.verdict.event),
+            "outcome": wristband.verdict
+            and _OUTCOMES.get(wristband.verdict.fields.get("notice", wristband.verdict.event)),
             "is_in_use": wristband.name in self._festival.tray.in_use,
             "guest_page": self._festival.programs.guest_link(wristband.card) if wristband.approvals else None,
         }
 
     def _link_state(self, link: tuple[str, str]) -> str:
-        if not self._festival.network.is_possible(link):
+        if not self._festival.can_link(link):
             return "down"
         return "up" if self._festival.observed.is_linked(*link) else "connecting"
 
@@ -75,8 +77,13 @@ class View:
             {"register": one.register, "amount": format_money(one.amount_minor), "is_here": has(one)}
             for one in observed.payments[-_LATEST_PAYMENTS:]
         ]
-        stored = sum(map(has, observed.payments))
-        return {"latest": latest, "stored": stored, "missing": len(observed.payments) - stored}
+        stored, is_revoked = sum(map(has, observed.payments)), observed.is_revoked(name)
+        return {
+            "latest": latest,
+            "stored": stored,
+            "missing": len(observed.payments) - stored,
+            "is_revoked": is_revoked,
+        }
 
     def _case(self, key: str, case: Case) -> dict[str, Any]:
         taps = sorted(case.fields["taps"], key=lambda tap: tap["time_ms"])
@@ -89,7 +96,7 @@ class View:
 
 
 def _totals(ledger: dict[str, Any]) -> dict[str, Any]:
-    return {"sales": format_money(ledger["sales_minor"]), "taps": ledger["taps"], "is_balanced": ledger["balanced"]}
+    return {"sales": format_money(ledger["sales_minor"]), "is_balanced": ledger["balanced"]}
 
 
 def _resend(resend: Resend) -> dict[str, Any]:

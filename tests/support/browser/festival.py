@@ -30,7 +30,8 @@ class Frame(Page):
 
     def touch_at(self, x, y):
         box = self._page.run(f"{self._element}.getBoundingClientRect().toJSON()")
-        self._page.touch_at(box["x"] + x, box["y"] + y)
+        scale = box["height"] / self.run("innerHeight")
+        self._page.touch_at(box["x"] + x * scale, box["y"] + y * scale)
 
 
 class Visitor:
