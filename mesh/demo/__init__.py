@@ -1,1 +1,1 @@
-"""`tapmesh demo`: scripted end-to-end scenarios with real processes on loopback. Start with :mod:`.acts`."""
+"""`tapmesh demo`: real processes on loopback. Start with :mod:`.acts`, or with :mod:`.festival` for `--play`."""

@@ -104,11 +104,16 @@ def _require_one_mode(**modes: bool) -> None:
 
 
 async def _until_signal(work: Callable[[], Awaitable[None]]) -> None:
+    received = None
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(work)
-            await anext(signals)
-            nursery.cancel_scope.cancel()
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(work)
+                received = await anext(signals)
+                nursery.cancel_scope.cancel()
+        except* (DemoFailed, trio.BrokenResourceError):
+            if received is None:  # Ctrl-C reaches the programs too, and `work` may notice their exit first.
+                raise
 
 
 async def _run_festival(seed: int, stage: Stage, output: Output, *, is_scripted: bool) -> None:
@@ -118,7 +123,7 @@ async def _run_festival(seed: int, stage: Stage, output: Output, *, is_scripted:
         address = await nursery.start(server.run)
         assert server.festival is not None
         if is_scripted:
-            await play_script(server.festival, address, stage, output)
+            server.festival.tasks.start_soon(play_script, server.festival, address, stage, output)
         else:
             output.emit("festival", None, address=address, directory=str(server.festival.programs.site))
             stage.act(f"Open {address}")

@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,7 +16,7 @@ import trio
 from mesh.demo.event import format_money
 from mesh.demo.fiscal_acts import API, BURNT_BAR, FiscalDemo, is_unfinished
 from mesh.demo.fiscal_event import REGISTERS, FiscalEvent
-from mesh.demo.processes import ChildProcess, OutputLine, ProcessGroup
+from mesh.demo.processes import ChildProcess, OutputLine, open_processes
 from mesh.demo.stage import Stage, open_stage
 
 PANELS: Final = (*REGISTERS, "Courier", "Agent", API)
@@ -48,26 +49,20 @@ async def play_day(seed: int, stage: Stage) -> FiscalDemoResult:
     """Run the demo in a temporary directory. Raises :class:`DemoFailed` if an act cannot complete."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
         event = FiscalEvent(Path(scratch), random.Random(seed))
-        async with trio.open_nursery() as nursery:
-            children = ProcessGroup(nursery, lambda child, line: _show(stage, child, line))
+        async with open_processes(partial(_show, stage)) as children:
             demo = FiscalDemo(event, stage, children)
-            try:
-                for act in (
-                    demo.before_doors,
-                    demo.sell_online,
-                    demo.lose_the_internet,
-                    demo.burn,
-                    demo.courier_comes,
-                    demo.lose_the_agent,
-                    demo.internet_is_back,
-                ):
-                    await act()
-                    await trio.sleep(stage.pause_s)
-                result = compare(demo, await demo.journal(), await demo.systems())
-            finally:
-                await children.stop_all()
-            nursery.cancel_scope.cancel()
-        return result
+            for act in (
+                demo.before_doors,
+                demo.sell_online,
+                demo.lose_the_internet,
+                demo.burn,
+                demo.courier_comes,
+                demo.lose_the_agent,
+                demo.internet_is_back,
+            ):
+                await act()
+                await trio.sleep(stage.pause_s)
+            return compare(demo, await demo.journal(), await demo.systems())
 
 
 def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> FiscalDemoResult:

@@ -37,7 +37,8 @@ def sales_page(visit: Visit) -> Page:
     hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
     products = [(product_title(name), total) for name, total in sorted(report.products.by_name.items())]
     minutes = sales.index.by_minute(period.scope.night)
-    hourly = [(start_ms, takings.turnover_minor) for start_ms, takings in hours]
+    amounts = minutes or [(start_ms, takings.turnover_minor) for start_ms, takings in hours]
+    draw = chart_by_minute if minutes else chart_by_hour
     return Page(
         "sales.html",
         night=night,
@@ -45,7 +46,7 @@ def sales_page(visit: Visit) -> Page:
         period=period,
         total=report.total(),
         adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
-        chart=chart_by_minute(minutes) if minutes else chart_by_hour(hourly) if hourly else None,
+        chart=draw(amounts) if amounts else None,
         chart_unit="minute" if minutes else "hour",
         hours=hours,
         bars=sorted(bars, key=lambda row: -row[1].turnover_minor),

@@ -75,6 +75,7 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
         page = browser.get("/sales")
         assert f"{MARKUP} 4.35 0.00 0.00" in page.text and f"{MARKUP} Open 104.35" in page.text
         assert "<b>Bar" not in page.html and "Provisional" in page.text
+        assert "By minute" in page.text
         assert b"'=<b>" in browser.get("/sales/csv").body
         assert "has not begun" in browser.get("/sales?night=9").text
 
