@@ -108,12 +108,7 @@ class Festival:
         try:
             await self.until(self._is_quiet, "the ledger to catch up")
             before, was_complete = await self._read_ledger(), self.observed.has_all(LEDGER)
-            gateway = self.programs.children[GATEWAY]
-            mark = await gateway.send_line("resend")
-            while (line := await gateway.wait_for(OBSERVE_S, event("resent"), since=mark)) is None:
-                await trio.lowlevel.checkpoint()
-                self._require_uplink()
-            counts = line.fields["resent"], line.fields["changed"]
+            counts = await self._resend_entries()
             self.last_resend = Resend(*counts, before, await self._read_ledger(), was_complete)
         finally:
             self.is_resending = self.crowd.is_paused = False
@@ -139,8 +134,22 @@ class Festival:
             case.fields = line.fields
             case.was_offline.setdefault(child.name, ZONES[child.name] in self.network.cut)
 
+    async def _resend_entries(self) -> tuple[int, int]:
+        gateway = self.programs.children[GATEWAY]
+        mark = await gateway.send_line("resend")
+
+        def has_finished() -> bool:
+            self._require_uplink()
+            return any(map(event("resent"), gateway.output[mark:]))
+
+        await self.until(has_finished, "the gateway to resend")
+        line = await gateway.expect(event("resent"), "it sent everything again", since=mark)
+        return line.fields["resent"], line.fields["changed"]
+
     def _require_uplink(self) -> None:
-        if UPLINK in self.network.cut or {GATEWAY, LEDGER} & set(self.programs.stopped()):
+        if any(self.observed.is_revoked(name) or name in self.programs.stopped() for name in (GATEWAY, LEDGER)):
+            raise NotPossible("The gateway or the ledger was revoked or has stopped. Start again to resend.")
+        if UPLINK in self.network.cut:
             raise NotPossible("The gateway cannot reach the ledger. Restore the uplink, then resend.")
 
     def _is_quiet(self) -> bool:

@@ -8,10 +8,12 @@ from typing import Final, NamedTuple
 from mesh.demo.event import SOUTH
 from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Festival
+from mesh.demo.festival.programs import Power
 from mesh.demo.festival.site import (
     BARS,
     COURIER,
     GATEWAY,
+    LEDGER,
     MAIN_BAR,
     NETWORKS,
     REGISTERS,
@@ -84,8 +86,11 @@ def _settlement(festival: Festival) -> Hint | None:
         if network in festival.network.cut:
             what = "the uplink" if network == UPLINK else f"the {network} zone's network"
             return Hint(f"Restore {what}.", f"network {network}")
+    if festival.is_resending:
+        return Hint("Wait while the gateway resends.", "")
+    unsettled = [name for name in REGISTERS if not festival.observed.has_all(LEDGER, name)]
     resend_hint = Hint("Resend everything, as a gateway might after a crash.", "resend")
-    return _power(festival, *REGISTERS) or _sale(festival) or resend_hint
+    return _obstacle(festival, GATEWAY, LEDGER, *unsettled) or _sale(festival) or resend_hint
 
 
 def _get_caught(festival: Festival) -> Hint:
@@ -120,8 +125,8 @@ def _carry(festival: Festival, clone: Clone) -> Hint | None:
     place = next((tap.register for tap in taps if not (festival.has(bar, tap) or festival.has(COURIER, tap))), bar)
     caught = f"Caught at {informed[0]}! " if informed else ""
     if place == festival.network.courier_at:
-        return _power(festival, place) or Hint(f"{caught}Wait while the phone syncs with {place}.", "")
-    return _power(festival, place) or Hint(f"{caught}Walk the courier's phone to {place}.", f"walk {place}")
+        return _obstacle(festival, place) or Hint(f"{caught}Wait while the phone syncs with {place}.", "")
+    return _obstacle(festival, place) or Hint(f"{caught}Walk the courier's phone to {place}.", f"walk {place}")
 
 
 def _fund(festival: Festival) -> Hint:
@@ -139,18 +144,21 @@ def _pay(festival: Festival, register: str, order: str, wristband: Wristband) ->
     counter = festival.counters[register]
     is_ordered = counter.presented is wristband or (counter.asks_for_tap and not counter.turn.locked())
     control = f"{'tap' if is_ordered else 'screen'} {register}"
-    return _power(festival, register) or Hint(f"{order} Then tap {_describe(wristband)}.", control, wristband.name)
+    return _obstacle(festival, register) or Hint(f"{order} Then tap {_describe(wristband)}.", control, wristband.name)
 
 
 def _describe(wristband: Wristband) -> str:
     return f"the {wristband.name.lower()}" + (" wristband" if wristband.name in COLOURS else "")
 
 
-def _power(festival: Festival, *registers: str) -> Hint | None:
-    for name in registers:
+def _obstacle(festival: Festival, *devices: str) -> Hint | None:
+    """Return a hint if one of these devices is out of service."""
+    for name in devices:
         if festival.observed.is_revoked(name):
             return Hint(f"The office has revoked {name}. Start again to finish the guide.", "restart")
-        if not festival.counters[name].has_power:
+        if festival.programs.power.get(name) is Power.STARTING:
+            return Hint(f"Wait while {name} starts.", "")
+        if festival.programs.power.get(name) is Power.OFF:
             return Hint(f"Restore the power of {name}.", f"power {name}")
     return None
 

@@ -10,8 +10,8 @@ from mesh.demo.festival.guide import STEPS
 from mesh.demo.festival.network import Network
 from mesh.demo.festival.observer import Observation, Payment
 from mesh.demo.festival.programs import Power
-from mesh.demo.festival.site import BARS, BEACH_BAR, MAIN_BAR, REGISTERS, TILL
-from mesh.demo.festival.tray import Clone
+from mesh.demo.festival.site import BARS, BEACH_BAR, GATEWAY, MAIN_BAR, REGISTERS, TILL
+from mesh.demo.festival.tray import Clone, NotPossible
 from mesh.shell.devices.own_revocation import REVOKED_CODE
 
 CARD = bytes(8)
@@ -75,3 +75,16 @@ def test_nobody_is_sent_to_a_revoked_bar(tmp_path):
     festival = cloned(tmp_path, [MAIN_BAR], [])
     festival.observed = Observation({BEACH_BAR: {"warnings": [{"code": REVOKED_CODE}]}})
     assert advice(festival, "Clone") == ("restart", "")
+    assert advice(festival, "Settlement") == ("network south", "")
+    festival.network.set_connected("south", True)
+    festival.tray.outcomes.add("sale")
+    assert advice(festival, "Settlement") == ("resend", "")
+
+
+async def test_revoked_gateway_refuses_to_resend(tmp_path):
+    festival = cloned(tmp_path, [MAIN_BAR], [])
+    festival.network.set_connected("south", True)
+    festival.observed = Observation({GATEWAY: {"warnings": [{"code": REVOKED_CODE}]}})
+    assert advice(festival, "Settlement") == ("restart", "")
+    with pytest.raises(NotPossible, match="revoked"):
+        await festival.resend()
