@@ -147,8 +147,10 @@ class Festival:
         return line.fields["resent"], line.fields["changed"]
 
     def _require_uplink(self) -> None:
-        if any(self.observed.is_revoked(name) or name in self.programs.stopped() for name in (GATEWAY, LEDGER)):
-            raise NotPossible("The gateway or the ledger was revoked or has stopped. Start again to resend.")
+        if self.observed.is_revoked(GATEWAY):
+            raise NotPossible("The office has revoked the gateway. Start again to resend.")
+        if {GATEWAY, LEDGER} & set(self.programs.stopped()):
+            raise NotPossible("The gateway or the ledger has stopped. Start again to resend.")
         if UPLINK in self.network.cut:
             raise NotPossible("The gateway cannot reach the ledger. Restore the uplink, then resend.")
 

@@ -90,7 +90,7 @@ def _settlement(festival: Festival) -> Hint | None:
         return Hint("Wait while the gateway resends.", "")
     unsettled = [name for name in REGISTERS if not festival.observed.has_all(LEDGER, name)]
     resend_hint = Hint("Resend everything, as a gateway might after a crash.", "resend")
-    return _obstacle(festival, GATEWAY, LEDGER, *unsettled) or _sale(festival) or resend_hint
+    return _obstacle(festival, GATEWAY, *unsettled) or _sale(festival) or resend_hint
 
 
 def _get_caught(festival: Festival) -> Hint:

@@ -59,8 +59,7 @@ class Observation:
         return any(peer["name"] == other for peer in status.get("peers", ()))
 
     def is_revoked(self, name: str) -> bool:
-        code = "trust" if name == LEDGER else REVOKED_CODE
-        return any(warning["code"] == code for warning in self.statuses.get(name, {}).get("warnings", ()))
+        return any(warning["code"] == REVOKED_CODE for warning in self.statuses.get(name, {}).get("warnings", ()))
 
     @property
     def ledger(self) -> dict[str, Any] | None:
