@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from mesh.bench.disk import BenchDisk
 from mesh.bench.festival.layout import REFERENCE_READERS, REFERENCE_SALES, FestivalSize
@@ -18,6 +19,7 @@ from mesh.limits import BATCH_ENTRIES_MAX
 from reader.chips.timing import LAYOUTS, Chip
 
 _DISKS = "This machine's disk, a RAM disk, or simulated flash storage."
+_BULK_TRANSFER_OPTIONS = ("held", "arriving", "gives_way", "frequent_checkpoints")
 
 
 @click.group()
@@ -62,13 +64,21 @@ def sync(
 
 
 @bench.command()
-@click.option("--taps", default=20_000, show_default=True, type=click.IntRange(min=1), help="Number of sales.")
+@click.option(
+    "--whole", is_flag=True, help="Time the whole tap, with a PN532's serial line and the screen. Needs Chromium."
+)
+@click.option(
+    "--baud",
+    default=921_600,
+    show_default=True,
+    type=click.IntRange(115_200, 921_600),
+    help="With --whole: the speed of the serial line.",
+)
+@click.option("--taps", type=click.IntRange(min=1), help="Number of sales  [default: 20000, or 1000 with --whole]")
 @click.option(
     "--chip",
     type=click.Choice([chip.value for chip in Chip]),
-    default=Chip.ISO_DEP.value,
-    show_default=True,
-    help="The wristbands' chip. iso-dep exists only in the emulator.",
+    help="The wristbands' chip. iso-dep exists only in the emulator  [default: iso-dep, or ntag213 with --whole]",
 )
 @click.option("--keyed", is_flag=True, help="Use keyed wristbands. Implies --chip ntag424.")
 @click.option(
@@ -90,8 +100,10 @@ def sync(
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def tap(  # noqa: PLR0913 - one parameter per option
     *,
-    taps: int,
-    chip: str,
+    whole: bool,
+    baud: int,
+    taps: int | None,
+    chip: str | None,
     keyed: bool,
     disk: str,
     held: int,
@@ -101,23 +113,46 @@ def tap(  # noqa: PLR0913 - one parameter per option
     frequent_checkpoints: bool,
     as_json: bool,
 ) -> None:
-    """Measure tap latency while the reader catches up with a peer.
+    """Measure tap latency: the reader's share while it catches up with a peer, or with --whole the guest's wait.
 
     The "software" row excludes NFC air time and disk syncs. Air time is modelled from the chip's timing
     table and added to the measurement.
+
+    --whole times an otherwise idle reader from the wristband's entering the field until Chromium has painted the
+    result. nfcpy's driver talks to an emulated PN532 over a paced serial line. 1000 taps take about seven minutes.
     """
     # Imported lazily: only this command needs the reader package and nfcpy.
     from mesh.bench.tap import TapWorkload, measure_tap  # noqa: PLC0415
+    from mesh.bench.whole_tap import WholeTapWorkload, measure_whole_tap  # noqa: PLC0415
 
-    if keyed and Chip(chip) in LAYOUTS:
+    if keyed and chip and Chip(chip) in LAYOUTS:
         raise click.UsageError(f"{chip} chips have no keys: use --keyed with --chip ntag424")
-    model = Chip.NTAG424 if keyed else Chip(chip)
-    workload = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, model, frequent_checkpoints, keyed)
-    result = measure_tap(workload, _quiet if as_json else echo)
+    model = Chip.NTAG424 if keyed else Chip(chip or (Chip.NTAG213 if whole else Chip.ISO_DEP))
+    _check_tap_options(model, whole=whole)
+    storage, report = BenchDisk(disk), _quiet if as_json else echo
+    with exit_on_error():
+        if whole:
+            result = measure_whole_tap(WholeTapWorkload(taps or 1_000, model, baud, keyed, storage, seed), report)
+        else:
+            workload = TapWorkload(
+                taps or 20_000, held, arriving, storage, gives_way, seed, model, frequent_checkpoints, keyed
+            )
+            result = measure_tap(workload, report)
     if as_json:
         click.echo(json.dumps(result))
     else:
-        _show_tap(result)
+        (_show_whole_tap if whole else _show_tap)(result)
+
+
+def _check_tap_options(chip: Chip, *, whole: bool) -> None:
+    """Refuse the options that the chosen measurement would ignore."""
+    context = click.get_current_context()
+    ignored = _BULK_TRANSFER_OPTIONS if whole else ("baud",)
+    for option in context.command.params:
+        if option.name in ignored and context.get_parameter_source(option.name) is not ParameterSource.DEFAULT:
+            raise click.UsageError(f"{option.opts[0]} {'cannot be used with' if whole else 'needs'} --whole")
+    if whole and chip is Chip.ISO_DEP:
+        raise click.UsageError("a PN532 reader does not accept iso-dep: use --whole with another --chip")
 
 
 @bench.command()
@@ -287,18 +322,31 @@ def _show_ledger_rates(rates: dict[str, Any]) -> None:
     echo(f"{rates['verified_entries_per_s']:,} entries/s including signature verification")
 
 
-def _show_tap(result: dict[str, Any]) -> None:
-    echo(f"{'milliseconds':<20}" + "".join(f"{name.replace('_', '.'):>9}" for name in result["total_ms"]))
-    rows = {"whole tap": result["total_ms"], "software": result["own_ms"], **result["stages"]}
+def _show_quantiles(rows: dict[str, dict[str, float]]) -> None:
+    echo(f"{'milliseconds':<20}" + "".join(f"{name.replace('_', '.'):>9}" for name in next(iter(rows.values()))))
     for name, values in rows.items():
         echo(f"{name.replace('_', ' '):<20}" + "".join(f"{value:>9.2f}" for value in values.values()))
+
+
+def _show_whole_tap(result: dict[str, Any]) -> None:
+    _show_quantiles({"whole tap": result["total_ms"], **result["stages"]})
+    chip, traffic = _chip_name(result), f"{result['host_commands']} commands and {result['line_bytes']} bytes"
+    echo(f"{result['taps']:,} sales with the chip {chip}, each of up to {traffic} at {result['baud']:,} baud")
+    echo("The chip, the PN532 and its line are modelled. A USB adapter's latency and the display's are excluded.")
+
+
+def _chip_name(result: dict[str, Any]) -> str:
+    return f"{result['chip']}{', keyed' if result['keyed'] else ''}"
+
+
+def _show_tap(result: dict[str, Any]) -> None:
+    _show_quantiles({"poll to approval": result["total_ms"], "software": result["own_ms"], **result["stages"]})
     share, rate = result["overlap_share"], result["taken_in_entries_per_s"]
     echo(f"{share:.1%} of {result['taps']:,} taps overlapped with replication, which ran at {rate:,} entries/s")
     if during := result["own_during_checkpoint_ms"]:
         count = result["taps_during_checkpoint"]
         echo(f"{count:,} taps during a checkpoint: software p50 {during['p50']:.2f}, p99.9 {during['p99_9']:.2f}")
-    chip = f"{result['chip']}, keyed" if result.get("keyed") else result["chip"]
-    echo(f"Air time is modelled for the chip {chip}. The NFC reader's serial or USB link is excluded.")
+    echo(f"Air time is modelled for the chip {_chip_name(result)}. --whole adds the NFC reader and the screen.")
 
 
 def _show_sync(result: dict[str, Any]) -> None:

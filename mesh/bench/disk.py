@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import math
 import random
+import tempfile
 import time
 from enum import Enum
+from pathlib import Path
 from typing import Any, Final
 
 import apsw
 
+from mesh.errors import LocalError
+
+MEMORY: Final = Path("/dev/shm")
 FLASH_VFS: Final = "tapmesh-flash"
+_SYSTEM_VFS: Final = "unix"
 SYNC_MS_P50: Final = 8.0
 SYNC_MS_P99_9: Final = 40.0
 _DEVIATIONS: Final = 3.0902
@@ -27,10 +33,23 @@ class BenchDisk(Enum):
     FLASH = "flash"
     """A RAM disk with the sync latency of a single-board computer's flash."""
 
+    @property
+    def description(self) -> str:
+        return f"flash: sync p50 {SYNC_MS_P50} ms, p99.9 {SYNC_MS_P99_9} ms" if self is BenchDisk.FLASH else self.value
+
+
+def scratch_directory(disk: BenchDisk) -> tempfile.TemporaryDirectory[str]:
+    """Create a temporary directory on `disk`. Raises `LocalError` if this machine has no RAM disk."""
+    if disk is not BenchDisk.HERE and not MEMORY.is_dir():
+        raise LocalError(f"cannot benchmark in memory, because {MEMORY} does not exist: use --disk here")
+    parent = None if disk is BenchDisk.HERE else MEMORY
+    # A browser's child processes may still be writing to its profile.
+    return tempfile.TemporaryDirectory(prefix="tapmesh-bench-", dir=parent, ignore_cleanup_errors=True)
+
 
 class _FlashFile(apsw.VFSFile):
     def __init__(self, name: Any, flags: list[int], rng: random.Random) -> None:
-        super().__init__("", name, flags)
+        super().__init__(_SYSTEM_VFS, name, flags)
         self._rng = rng
 
     def xSync(self, flags: int) -> None:  # noqa: N802 - SQLite's name
@@ -38,8 +57,8 @@ class _FlashFile(apsw.VFSFile):
 
 
 class _FlashVfs(apsw.VFS):
-    def __init__(self, seed: int) -> None:
-        super().__init__(FLASH_VFS, "")
+    def __init__(self, seed: int, *, is_default: bool) -> None:
+        super().__init__(FLASH_VFS, _SYSTEM_VFS, makedefault=is_default)
         self._rng = random.Random(seed)
 
     def xOpen(self, name: Any, flags: list[int]) -> apsw.VFSFile:  # noqa: N802 - SQLite's name
@@ -51,6 +70,6 @@ def sample_sync_s(rng: random.Random) -> float:
     return rng.lognormvariate(math.log(SYNC_MS_P50), math.log(SYNC_MS_P99_9 / SYNC_MS_P50) / _DEVIATIONS) / 1000
 
 
-def flash_vfs(seed: int) -> apsw.VFS:
+def flash_vfs(seed: int, *, is_default: bool = False) -> apsw.VFS:
     """Register the VFS as `FLASH_VFS`. It stays registered while the returned object is alive."""
-    return _FlashVfs(seed)
+    return _FlashVfs(seed, is_default=is_default)

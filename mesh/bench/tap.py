@@ -10,7 +10,6 @@ import json
 import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -18,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from mesh.bench.disk import SYNC_MS_P50, SYNC_MS_P99_9, BenchDisk
+from mesh.bench.disk import BenchDisk, scratch_directory
 from mesh.bench.machine import describe_machine
 from mesh.bench.tap_process import ReaderJob
 from mesh.bench.workload import EVENT, BenchVenue, BenchWristband, WorkloadSize
@@ -35,7 +34,6 @@ from reader.chips.profile import KEYED_SERIAL
 from reader.chips.timing import LAYOUTS, Chip
 
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
-MEMORY: Final = Path("/dev/shm")
 CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
 DOCUMENT: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
 LOGS: Final = 100
@@ -64,10 +62,7 @@ class TapWorkload:
 
 def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
     """Run the benchmark and return its JSON result."""
-    if workload.disk is not BenchDisk.HERE and not MEMORY.is_dir():
-        raise LocalError(f"cannot benchmark in memory, because {MEMORY} does not exist: use --disk here")
-    parent_directory = None if workload.disk is BenchDisk.HERE else MEMORY
-    with tempfile.TemporaryDirectory(prefix="tapmesh-bench-", dir=parent_directory) as scratch:
+    with scratch_directory(workload.disk) as scratch:
         report(f"signing {workload.stored + workload.arriving} entries")
         venue = BenchVenue(Path(scratch), CARD_MAC_KEY if workload.chip in LAYOUTS else None)
         base, sender = venue.device("before"), venue.device("sender")
@@ -152,7 +147,6 @@ def _summarise(workload: TapWorkload, readers: list[dict[str, Any]]) -> dict[str
     first_taps = [reader["taps"][0] for reader in readers]
     names = [name for name in taps[0] if name not in {"overlaps", "in_checkpoint", "own", "total"}]
     in_checkpoint = [tap for tap in taps if tap["in_checkpoint"]]
-    flash = f"flash: sync p50 {SYNC_MS_P50} ms, p99.9 {SYNC_MS_P99_9} ms"
     return {
         "own_ms": quantiles_ms(taps, "own"),
         "total_ms": quantiles_ms(taps, "total"),
@@ -170,7 +164,7 @@ def _summarise(workload: TapWorkload, readers: list[dict[str, Any]]) -> dict[str
         "lives": len(readers),
         "entries_before": workload.stored,
         "entries_arriving": workload.arriving,
-        "disk": flash if workload.disk is BenchDisk.FLASH else workload.disk.value,
+        "disk": workload.disk.description,
         "gives_way": workload.gives_way,
         "machine": describe_machine(),
     }

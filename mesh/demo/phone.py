@@ -47,13 +47,13 @@ def find_browser() -> str:
     return found
 
 
-async def browse(program: str, address: str, profile: Path) -> None:
-    """Keep the page open in a headless browser until cancelled."""
+async def browse(program: str, address: str, profile: Path, size: tuple[int, int] = (390, 844)) -> None:
+    """Keep the page open in a headless browser until cancelled. `size` is the window's, in pixels."""
     options = ["--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-sync"]
     options.append("--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup")  # Hidden pages that are slow to load.
     if os.geteuid() == 0:
         options.append("--no-sandbox")  # Chromium's sandbox does not run as root.
-    command = [program, *options, f"--user-data-dir={profile}", "--window-size=390,844", address]
+    command = [program, *options, f"--user-data-dir={profile}", f"--window-size={size[0]},{size[1]}", address]
     run = partial(trio.run_process, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
     await run(command)
     raise DemoFailed(f"{program} exited unexpectedly")

@@ -32,7 +32,8 @@ from reader.chips.link import NOTHING_CHARGED, BadDevicePath
 from reader.chips.profile import NoReaderDevice
 
 FIRST_BAUD: Final = 115_200
-LEFT_AT_BAUD: Final = (921_600, 460_800, 230_400)
+FASTEST_BAUD: Final = 921_600
+LEFT_AT_BAUD: Final = (FASTEST_BAUD, 460_800, 230_400)
 """Baud rates at which nfcpy may have left a PN532, most likely first."""
 ABORT_WAIT_S: Final = 0.01
 """Time for the board to abort a command left over from a killed process."""
@@ -113,6 +114,7 @@ def _open_serial(path: str) -> Any:
             except DRIVER_ERRORS as error:
                 last_error = error
             else:
+                frontend.device._path = port  # noqa: SLF001 - as nfcpy's own search does; the model's name needs it
                 return frontend
     raise last_error
 
@@ -136,6 +138,8 @@ def open_exclusive_tty(port: str) -> Any:
     """Return an nfcpy serial transport that keeps an exclusive lock on `port`, even across baud rate changes."""
     transport = nfc.clf.transport.TTY()
     transport.tty = serial.Serial(port, FIRST_BAUD, timeout=SERIAL_TIMEOUT_S, exclusive=True)
+    with suppress(ValueError, NotImplementedError):  # Not every driver has this mode.
+        transport.tty.set_low_latency_mode(True)  # Otherwise an FTDI adapter delays each response by up to 16 ms.
 
     def change_speed(port: str, baudrate: int) -> None:
         transport.tty.flush()  # The board switches only after it has received the last byte at the old rate.
@@ -150,6 +154,11 @@ def open_exclusive_tty(port: str) -> Any:
 
     transport.open, transport.close = change_speed, close
     return transport
+
+
+def transfer_s(byte_count: int, baud: int) -> float:
+    """Return the seconds that bytes take on a serial line, each with a start bit and a stop bit."""
+    return byte_count * 10 / baud
 
 
 def _reset_baud_rate(transport: Any) -> bool:

@@ -16,21 +16,23 @@ from functools import partial
 from typing import Any, Final
 
 import nfc.clf
+import nfc.clf.pn532
 import nfc.tag
 import nfc.tag.tt4
 
 from mesh.messages import _
-from reader.chips.line import ChipChannel
+from reader.chips.line import ChipChannel, Pn532Channel
 from reader.chips.link import RANDOM_UID as RANDOM_UID  # noqa: PLC0414 - a released name
 from reader.chips.link import BadDevicePath, ChipLink, HardwareAntenna, open_driver, stable_uid
 from reader.chips.loopback import LoopbackReader
-from reader.chips.opening import DRIVER_ERRORS, open_frontend, transport_of
+from reader.chips.opening import DRIVER_ERRORS, FASTEST_BAUD, open_frontend, transfer_s, transport_of
 from reader.chips.pcsc import PcscAntenna
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused, DetectedChip, NoReaderDevice
 
 FIELD_OFF_S: Final = 0.02
 """Time without a field that resets a chip. This wait happens between taps, never during one."""
-RATS_TIMEOUT_S: Final = 0.1
+RATS_TIMEOUT_S: Final = 0.05
+"""A PN532 rounds this and an NTAG 424 DNA's frame waiting time to the same timeout, which then need not be set."""
 COMMAND_S_MAX: Final = 10.0
 """Deadline for one command, so that a chip cannot block the reader with endless waiting time extensions."""
 RETRIES_MAX: Final = 1
@@ -49,17 +51,21 @@ UDP_PORT_DEFAULT: Final = 54321
 NO_DEVICE: Final = "none"
 """Device path for a register without an NFC reader."""
 NO_RADIO_S: Final = 0.03
+SALE_BYTES: Final = 900
+"""About the serial traffic of a sale with a keyed NTAG 424 DNA, which has the most."""
 _UDP: Final = re.compile(r"udp(?::(?P<host>[^:]+))?(?::(?P<port>[0-9]{1,5}))?")
 
 
 class Radio:
     """Implements :class:`reader.chips.link.HardwareAntenna` over nfcpy."""
 
-    warnings = ()
-
     def __init__(self, frontend: Any) -> None:
         self._frontend = frontend
         self._field_used = False
+        # Not for subclasses: the ACR122U and Arygon readers have a controller of their own in front of the PN532.
+        self._pn532 = Pn532Channel(frontend) if type(frontend.device) is nfc.clf.pn532.Device else None
+        transport = None if self._pn532 is None else frontend.device.chipset.transport
+        self.warnings = _check_line(transport.baudrate) if transport and transport.TYPE == "TTY" else ()
 
     @property
     def model(self) -> str:
@@ -78,6 +84,7 @@ class Radio:
                 is_unplugged = isinstance(error, OSError) and error.errno == errno.ENODEV
                 if is_unplugged or self._frontend.device is None:
                     raise NoReaderDevice(_device_lost_message(error)) from error
+            self._field_used = True  # The failed poll may have selected a chip.
             self._drain_late_frames(pause_s)
         try:
             return self._sense()
@@ -97,7 +104,7 @@ class Radio:
                 time.sleep(FIELD_OFF_S)
                 self._field_used = False
             began_us = time.monotonic_ns() // 1000
-            target = self._frontend.sense(nfc.clf.RemoteTarget("106A"))
+            target = self._pn532.sense() if self._pn532 else self._frontend.sense(nfc.clf.RemoteTarget("106A"))
         except nfc.clf.CommunicationError:
             return None
         if target is None or not target.sel_res:
@@ -115,7 +122,7 @@ class Radio:
             is_emulated = isinstance(self._frontend.device, LoopbackReader)
             return ChipLink(found.uid, False, self._activate_iso_dep(), is_present, is_emulated)
         if sak == TYPE_2_SAK:
-            line = ChipChannel(self._frontend, is_type_2=True)
+            line = self._pn532 or ChipChannel(self._frontend, is_type_2=True)
             return ChipLink(found.uid, True, partial(self._exchange_type_2, line), is_present)
         raise ChipRefused(
             _("this wristband cannot be used: its chip type is not supported (SAK {sak})").format(sak=f"{sak:02x}")
@@ -126,11 +133,12 @@ class Radio:
         return again is not None and again.uid == found.uid
 
     def _activate_iso_dep(self) -> Callable[[bytes], bytes]:
+        line = self._pn532 or ChipChannel(self._frontend, is_type_2=False)
         with self._translate_errors():
             # RATS. 0x80: accept frames of up to 256 bytes (FSDI 8), card identifier 0.
-            ats = self._frontend.exchange(bytearray(b"\xe0\x80"), timeout=RATS_TIMEOUT_S)
+            ats = line.exchange(bytearray(b"\xe0\x80"), timeout=RATS_TIMEOUT_S)
         frame_bytes, wait_s = _parse_ats(bytes(ats or b""))
-        channel = _DeadlineChannel(ChipChannel(self._frontend, is_type_2=False))
+        channel = _DeadlineChannel(line)
         link = nfc.tag.tt4.IsoDepInitiator(channel, min(frame_bytes, self._frontend.max_send_data_size), wait_s)
         link.n_retry_ack = link.n_retry_nak = RETRIES_MAX
 
@@ -141,7 +149,7 @@ class Radio:
 
         return transceive
 
-    def _exchange_type_2(self, line: ChipChannel, command: bytes) -> bytes:
+    def _exchange_type_2(self, line: ChipChannel | Pn532Channel, command: bytes) -> bytes:
         """Send a command, retrying on a corrupt response. All commands used here are idempotent."""
         for _attempt in range(1 + RETRIES_MAX):
             with self._translate_errors():
@@ -195,6 +203,11 @@ class LazyRadio:
         self._path = path
         self._radio: Antenna | None = None
 
+    @property
+    def warnings(self) -> tuple[tuple[str, str], ...]:
+        """Those of the hardware, while it is open."""
+        return getattr(self._radio, "warnings", ())
+
     def poll(self) -> DetectedChip | None:
         if self._radio is None:
             self._radio = open_radio(self._path)
@@ -217,7 +230,7 @@ class LazyRadio:
 class _DeadlineChannel:
     """A frontend for nfcpy's ISO-DEP layer that enforces :data:`COMMAND_S_MAX` across all frames of a command."""
 
-    def __init__(self, line: ChipChannel) -> None:
+    def __init__(self, line: ChipChannel | Pn532Channel) -> None:
         self._line = line
         self._deadline_s = 0.0
 
@@ -268,6 +281,19 @@ def _udp_port(path: str) -> int:
             _("'{path}' is not a device: emulated wristbands are at udp:127.0.0.1:PORT").format(path=path)
         )
     return port
+
+
+def _check_line(baud: int) -> tuple[tuple[str, str], ...]:
+    """Return a warning and its remedy if a PN532's serial line is slower than it could be."""
+    if baud >= FASTEST_BAUD:
+        return ()
+    extra_ms = 1000 * (transfer_s(SALE_BYTES, baud) - transfer_s(SALE_BYTES, FASTEST_BAUD))
+    problem = f"the serial line is slow: {baud:,} baud adds up to {extra_ms:.0f} ms to a tap"
+    remedy = (
+        f"use an adapter that supports {FASTEST_BAUD:,} baud, such as a CP2102. For a Raspberry Pi's header pins, add "
+        "dtoverlay=disable-bt to /boot/firmware/config.txt and reboot"
+    )
+    return ((problem, remedy),)
 
 
 def _parse_ats(ats: bytes) -> tuple[int, float]:

@@ -8,6 +8,7 @@ from functools import partial
 import mesh.shell.net.discovery  # noqa: F401  (loading it on first use could delay a tap)
 from mesh.shell.devices.device import Device
 from mesh.shell.service.program import Program, ProgramOptions, run_program
+from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import take_fifo_backlog
 from reader.chips.link import BadDevicePath
@@ -48,6 +49,7 @@ def run_reader(
 
         async def body(program: Program) -> None:
             startup.has_started = True
+            program.device.alerts.add_source(lambda: [Alert("nfc", text, remedy) for text, remedy in radio.warnings])
             await serve(program, radio, screens, equipment, stale_orders)
 
         run_program(options, body, prepare=prepare, output=output)

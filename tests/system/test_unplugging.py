@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
 from dataclasses import replace
 
 import pytest
@@ -75,6 +77,21 @@ def test_reader_takes_cash_without_its_pn532_and_finishes_an_interrupted_tap(bar
     pty.unplug()
     reader.until("nfc_lost")
     reader.quit()
+
+
+def test_doctor_reports_the_slow_line_of_a_running_reader(bar, stack, tmp_path, monkeypatch):
+    pty = PtyBoard(tmp_path / "port")
+    stack.callback(pty.unplug)
+    pty.plug_in()
+    options = ("run", "--dir", bar.directory, "--device", f"tty:{pty.path}:pn532", *LOCAL_OPTIONS)
+    # nfcpy asks stty whether the port can go faster.
+    (tmp_path / "stty").symlink_to(shutil.which("false"))
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    with Program(READER, *options) as reader:
+        reader.request("sale 1.00", "amber")
+        checks = json.loads(run(DOCTOR, "--dir", bar.directory, "--no-network", "--json").stdout)["checks"]
+    (nfc,) = [check for check in checks if check["name"] == "nfc"]
+    assert "115,200 baud" in nfc["found"] and "disable-bt" in nfc["todo"]
 
 
 def test_malformed_device_path_is_not_waited_for(bar):

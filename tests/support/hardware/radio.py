@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import logging
 
-from reader.chips.emulator import ANSWERS_TO_SELECT, BlockLink, activate_chip
+import nfc.clf
+import nfc.clf.pn532
+
+from mesh.bench.pn532 import OnAntenna, Transport, present_chip
+from reader.chips.emulator import activate_chip
 from reader.chips.image import CardImage
 from reader.chips.profile import ChipProfile, WristbandContext
 from reader.chips.radio import Radio
-from reader.chips.timing import FRAME_BYTES, FRAME_HEAD_BYTES, LAYOUTS
-from tests.support.hardware.pn532 import OnAntenna
 
 CARD = WristbandContext(b"\x11" * 8, b"\x22" * 4, b"m" * 16)
 
@@ -22,27 +24,22 @@ class Memory:
 
     def on_antenna(self) -> OnAntenna:
         """Newly activated."""
-        return OnAntenna(self.image.uid, *self._kind())
-
-    def _kind(self) -> tuple[int, Callable[[bytes], bytes | None]]:
-        chip, execute = self.image.chip, activate_chip(self.image)
+        execute = activate_chip(self.image)
 
         def answer(command: bytes) -> bytes:
             response = execute(command, self.image.memory)
             self.image = response.applied(self.image)
             return response.data
 
-        if chip in LAYOUTS:
-            return 0x00, answer
-        link = BlockLink(FRAME_BYTES[chip] - FRAME_HEAD_BYTES)
+        return present_chip(self.image, answer)
 
-        def framed(frame: bytes) -> bytes | None:
-            if frame[0] == 0xE0:
-                return ANSWERS_TO_SELECT[chip]
-            reply, command = link.receive(frame)
-            return reply if command is None else link.answer(answer(command))
 
-        return 0x20, framed
+def frontend(transport: Transport, driver: type = nfc.clf.pn532.Device) -> nfc.clf.ContactlessFrontend:
+    """Build the equivalent of `ContactlessFrontend("usb")` on this transport."""
+    clf = nfc.clf.ContactlessFrontend()
+    log = logging.getLogger("nfc.clf.pn532")
+    clf.device = driver(nfc.clf.pn532.Chipset(transport, log), log)
+    return clf
 
 
 def find(radio: Radio) -> ChipProfile:

@@ -19,6 +19,7 @@ import trio
 from click.testing import CliRunner
 
 from mesh.errors import LocalError
+from mesh.shell.doctor.checks import Severity
 from reader import cli
 from reader.card import BLANK_SLOT
 from reader.chips import opening
@@ -26,6 +27,7 @@ from reader.chips.image import blank_image
 from reader.chips.profile import ChipLost, NoReaderDevice
 from reader.chips.radio import LazyRadio, open_radio
 from reader.chips.timing import Chip
+from reader.program.nfc_check import nfc_device
 from tests.support.hardware.radio import Memory, find
 from tests.support.hardware.serial_board import SPEEDS, SerialBoard
 
@@ -63,6 +65,26 @@ def test_link_to_a_pis_mini_uart_keeps_the_only_speed_that_it_has(board, monkeyp
     (tmp_path / "serial0").symlink_to(port)
     with closing(open_radio(f"tty:{tmp_path / 'serial0'}:pn532")):
         assert board.speed == speed
+
+
+def test_serial_adapter_is_asked_for_low_latency(board):
+    with closing(open_radio(PATH)):
+        assert board.is_low_latency
+
+
+@pytest.mark.parametrize(
+    ("fastest", "found"),
+    [
+        (921_600, "PN532v1.6 at /dev/ttyUSB0"),
+        (460_800, "460,800 baud adds up to 10 ms"),
+        (115_200, "115,200 baud adds up to 68 ms"),
+    ],
+)
+def test_doctor_warns_of_a_slow_serial_line(board, monkeypatch, fastest, found):
+    monkeypatch.setattr("nfc.clf.pn532.os.system", lambda stty: int(stty.split()[3]) > fastest)
+    (check,) = nfc_device(Mock(running=None, device_path=PATH))
+    assert found in check.found
+    assert check.severity is (Severity.GOOD if fastest == SPEEDS[7] else Severity.REMARK)
 
 
 def test_failed_start_releases_the_nfc_reader(board, monkeypatch, tmp_path):

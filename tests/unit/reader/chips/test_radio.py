@@ -5,10 +5,13 @@ from __future__ import annotations
 import errno
 from dataclasses import replace
 
+import nfc.clf.pn532
 import pytest
 
+from mesh.bench.pn532 import ACK, OnAntenna, Transport
+from mesh.bench.wristband import bench_chip_keys
 from mesh.entries.packed_record import MAC_RECORD_BYTES, expand
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord
 from reader.chips.emulator import Applet
 from reader.chips.image import blank_image
 from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, IsoDepChip
@@ -16,21 +19,31 @@ from reader.chips.ntag_memory import NAK
 from reader.chips.profile import ChipIdentity, ChipLost, ChipRefused, NoReaderDevice
 from reader.chips.radio import Radio
 from reader.chips.timing import LAYOUTS, Chip
-from tests.support.hardware.pn532 import ACK, OnAntenna, Transport, frontend
-from tests.support.hardware.radio import CARD, Memory, find
+from reader.wristbands.provisioning import personalise_wristband
+from tests.support.hardware.radio import CARD, Memory, find, frontend
 
 IN_COMMUNICATE_THRU = 0x42
 IN_LIST_PASSIVE_TARGET = b"\x4a"
 RF_CONFIGURATION_TIMINGS = b"\x32\x02"
+FIELD_OFF = b"\x32\x01\x02"
 REAL_CHIPS = [chip for chip in Chip if chip is not Chip.ISO_DEP]
 ISO_DEP_RECORD = bytes(range(1, SIGNED_RECORD_BYTES + 1))
 PACKED_RECORD = expand(bytes(range(0x81, 0x81 + 24)), CARD.card, CARD.event)
+SIGNED_RECORD = WristbandRecord(CARD.card, CARD.event, 1, 0, 0, 0, 0, bytes(8), NO_PARENT).encode() + bytes(range(64))
 
 
+class OtherDevice(nfc.clf.pn532.Device):
+    """Stands for the other PN53x readers, such as the ACR122U, which nfcpy itself polls and sets up."""
+
+
+DRIVERS = pytest.mark.parametrize("driver", [nfc.clf.pn532.Device, OtherDevice])
+
+
+@DRIVERS
 @pytest.mark.parametrize("kind", REAL_CHIPS)
-def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind):
+def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind, driver):
     transport = Transport()
-    radio = Radio(frontend(transport))
+    radio = Radio(frontend(transport, driver))
     assert radio.poll() is None
     record = PACKED_RECORD if kind in LAYOUTS else ISO_DEP_RECORD
     blank = bytes(MAC_RECORD_BYTES if kind in LAYOUTS else SIGNED_RECORD_BYTES)
@@ -45,16 +58,89 @@ def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind):
     assert transport.is_unplugged
 
 
+@DRIVERS
 @pytest.mark.parametrize("kind", REAL_CHIPS)
-def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind):
+def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind, driver):
     transport = Transport()
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
-    chip = find(Radio(frontend(transport)))
+    chip = find(Radio(frontend(transport, driver)))
     chip.read_slots()
     transport.commands.clear()
     chip.write_slot(0, PACKED_RECORD if kind in LAYOUTS else ISO_DEP_RECORD)
     chip.read_slot(0)
     assert set(transport.commands) == {IN_COMMUNICATE_THRU}
+
+
+def traffic(transport):
+    """Return the commands and bytes since the last call."""
+    counts = len(transport.history), sum(command.line_bytes for command in transport.history)
+    transport.history.clear()
+    return counts
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_keyed", "sale"),
+    [(Chip.NTAG213, False, (12, 472)), (Chip.NTAG424, False, (9, 746)), (Chip.NTAG424, True, (10, 882))],
+)
+def test_commands_and_bytes_of_a_sale_and_of_an_empty_poll(kind, is_keyed, sale):
+    transport, band = Transport(), Memory(blank_image(b"serial 1", kind))
+    radio, keys = Radio(frontend(transport)), bench_chip_keys(CARD.event)
+    if is_keyed:
+        transport.chip = band.on_antenna()
+        personalise_wristband(radio.activate(radio.poll()), keys)
+    record = PACKED_RECORD if kind in LAYOUTS else SIGNED_RECORD
+    for slot in range(2):  # A top-up, then the sale.
+        transport.chip = None
+        radio.poll()
+        traffic(transport)
+        assert radio.poll() is None
+        assert traffic(transport) == (2, 53)
+        transport.chip = band.on_antenna()
+        chip = radio.activate(radio.poll())
+        chip.select()
+        chip.enter(replace(CARD, chip_keys=keys))
+        chip.read_slots()
+        chip.write_slot(slot, record)
+        assert chip.read_slot(slot) == record
+    assert traffic(transport) == sale
+
+
+def test_pn532_is_set_up_as_nfcpy_would_whichever_chip_came_before():
+    def settings(driver):
+        transport = TimeoutSpy()
+        radio = Radio(frontend(transport, driver))
+        for kind in (Chip.NTAG213, Chip.NTAG213, Chip.NTAG424, Chip.NTAG424, Chip.NTAG213):
+            transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
+            find(radio).read_slots()
+            yield dict(transport.registers), transport.device_ms
+
+    assert list(settings(nfc.clf.pn532.Device)) == list(settings(OtherDevice))
+
+
+class FieldSpy(Transport):
+    """Notes each poll (P), and each time the field is switched off (-). It can garble the response to one poll."""
+
+    steps = ""
+    garbles = False
+
+    def write(self, frame: bytes) -> None:
+        super().write(frame)
+        if bytes(frame[6:9]) == FIELD_OFF:
+            self.steps += "-"
+        elif bytes(frame[6:7]) == IN_LIST_PASSIVE_TARGET:
+            self.steps += "P"
+            if self.garbles:
+                self.garbles, self.answers[-1] = False, self.answers[-1][:-2] + b"\xff\xff"
+
+
+def test_field_is_reset_between_any_two_polls():
+    """A chip that was selected ignores the next poll, even if the host never learnt of it."""
+    transport = FieldSpy()
+    radio = Radio(frontend(transport))
+    assert radio.poll() is None
+    transport.chip, transport.garbles = Memory(blank_image(b"serial 1", Chip.NTAG213)).on_antenna(), True
+    assert radio.poll() is not None and radio.poll() is not None
+    assert transport.steps == "-P-P-P-P"
 
 
 @pytest.mark.parametrize("kind", REAL_CHIPS)
@@ -79,7 +165,7 @@ class Reporting(Transport):
     def write(self, frame: bytes) -> None:
         if self.errors and bytes(frame[6:7]) == IN_LIST_PASSIVE_TARGET:
             self.errors -= 1
-            self._answers += [ACK, bytes.fromhex("0000ff01ff7f8100")]
+            self.answers += [ACK, bytes.fromhex("0000ff01ff7f8100")]
         else:
             super().write(frame)
 

@@ -1,0 +1,69 @@
+"""An emulated PN532 behind a pseudo-terminal, which responds no sooner than a real board on a real line would."""
+
+from __future__ import annotations
+
+import os
+import select
+import threading
+import time
+import tty
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from mesh.bench.pn532 import ACK, EXTENDED, PREAMBLE, Transport
+from reader.chips.opening import FASTEST_BAUD, transfer_s
+
+_UNPLUG_CHECK_S: Final = 0.05
+
+
+class PtyBoard:
+    """A board whose line is paced at `baud`. `path` exists while it is plugged in, like a udev symlink."""
+
+    def __init__(self, path: Path, baud: int = FASTEST_BAUD) -> None:
+        self.path, self.baud, self.board = path, baud, Transport()
+        self._thread: threading.Thread | None = None
+
+    def plug_in(self) -> None:
+        master, slave = os.openpty()
+        tty.setraw(slave)
+        self.path.symlink_to(os.ttyname(slave))
+        self.board.is_unplugged = False
+        self._thread = threading.Thread(target=self._serve, args=(master, slave), daemon=True)
+        self._thread.start()
+
+    def unplug(self) -> None:
+        """May also be called while the chip handles a command, whose response is then lost."""
+        self.board.is_unplugged = True
+        if self._thread is not None and self._thread is not threading.current_thread():
+            self._thread.join()
+
+    def _serve(self, master: int, slave: int) -> None:
+        received = b""
+        with suppress(OSError):
+            while not self.board.is_unplugged:
+                if select.select([master], [], [], _UNPLUG_CHECK_S)[0]:
+                    received += os.read(master, 4096)
+                while (start := received.find(PREAMBLE)) >= 0 and len(received) >= start + len(ACK):
+                    frame = received[start:]
+                    length = len(ACK) if frame.startswith(ACK) else frame[3] + 7
+                    if frame[3:5] == EXTENDED:
+                        length = int.from_bytes(frame[5:7]) + 10
+                    if len(frame) < length:
+                        break
+                    received = frame[length:]
+                    if not frame.startswith(ACK):
+                        self._respond(master, frame[:length])
+        self.path.unlink()
+        os.close(master)
+        os.close(slave)
+
+    def _respond(self, master: int, frame: bytes) -> None:
+        self.board.write(frame)
+        command = self.board.history[-1]
+        work_s = (command.air_us + command.firmware_us) / 1e6
+        for delay_s in transfer_s(len(frame + ACK), self.baud), transfer_s(command.line_bytes, self.baud) + work_s:
+            answer = self.board.read(0)
+            time.sleep(max(0.0, command.received_s + delay_s - time.monotonic()))
+            if not self.board.is_unplugged:
+                os.write(master, answer)

@@ -1,0 +1,174 @@
+"""`tapmesh bench tap --whole`: the time from a wristband's entering the field to the painted result.
+
+The real reader program sells in a new event, and headless Chromium shows its page. nfcpy's driver talks to an emulated
+PN532 on a paced serial line (:mod:`mesh.bench.serial_line`), so all modelled time really elapses.
+"""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from itertools import dropwhile
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from mesh.bench.disk import BenchDisk, scratch_directory
+from mesh.bench.machine import describe_machine
+from mesh.bench.pn532 import IN_COMMUNICATE_THRU, IN_LIST_PASSIVE_TARGET, HostCommand, present_chip
+from mesh.bench.serial_line import PtyBoard
+from mesh.bench.tap import quantiles_ms
+from mesh.demo import processes
+from mesh.demo.event import LOOPBACK
+from mesh.demo.phone import browse, find_browser
+from mesh.demo.processes import DemoFailed, event
+from mesh.errors import LocalError
+from reader.chips.emulator import ActiveChip
+from reader.chips.image import CardImage, blank_image
+from reader.chips.opening import transfer_s
+from reader.chips.timing import Chip
+from reader.program.tap_loop import MISSES_TO_BE_GONE
+
+SALES_PER_WRISTBAND: Final = 7
+"""More would need an online check, and there is no settlement service."""
+GUEST_DELAY_S: Final = (0.05, 0.2)
+"""The range of the time from an order to its tap. It spans several polls and several frames of the screen."""
+PAGE_LOAD_ATTEMPTS: Final = 30
+PAINT_S_MAX: Final = 2.0
+STAGES: Final = ("waiting_for_poll", "air", "pn532_firmware", "serial_line", "software_and_disk", "paint")
+
+
+@dataclass(frozen=True, slots=True)
+class WholeTapWorkload:
+    taps: int
+    chip: Chip
+    baud: int
+    is_keyed: bool = False
+    disk: BenchDisk = BenchDisk.HERE
+    seed: int = 1
+
+
+def measure_whole_tap(workload: WholeTapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
+    """Run the benchmark and return its JSON result. Raises `TapmeshError` without Chromium, or if a sale fails."""
+    try:
+        browser = find_browser()
+    except DemoFailed:
+        raise LocalError("the whole tap ends on a browser's screen: install Chromium") from None
+    with scratch_directory(workload.disk) as scratch:
+        line = PtyBoard(Path(scratch, "pn532"), workload.baud)
+        line.plug_in()
+        try:
+            taps = trio.run(_run_register, workload, Path(scratch), line, browser, report)
+        finally:
+            line.unplug()
+    return {
+        "total_ms": quantiles_ms(taps, "total"),
+        "stages": {name: quantiles_ms(taps, name) for name in STAGES},
+        "host_commands": max(tap["commands"] for tap in taps),
+        "line_bytes": max(tap["bytes"] for tap in taps),
+        "baud": workload.baud,
+        "chip": workload.chip.value,
+        "keyed": workload.is_keyed,
+        "taps": len(taps),
+        "disk": workload.disk.description,
+        "machine": describe_machine(),
+    }
+
+
+async def _enrol_register(scratch: Path, *, is_keyed: bool) -> str:
+    venue, device = str(scratch / "event"), str(scratch / "bar")
+    await processes.run("venue", "init", venue, "--name", "Bench", "--zone", "north", "--per-tap-cap", "50")
+    if is_keyed:
+        await processes.run("venue", "keys", "on", "--keyed-only", "--venue", venue)
+    await processes.run("venue", "enrol", "Bar", "--role=reader", "--role=till", "--venue", venue, "--device", device)
+    return device
+
+
+async def _run_register(
+    workload: WholeTapWorkload, scratch: Path, line: PtyBoard, browser: str, report: Callable[[str], None]
+) -> list[dict[str, float]]:
+    device = await _enrol_register(scratch, is_keyed=workload.is_keyed)
+    options = ("--dir", device, "--device", f"tty:{line.path}:pn532", "--screen", "0", "--json", "--until-eof")
+    local = ("--interface", LOOPBACK, "--listen", f"{LOOPBACK}:0", "--no-mdns")
+    module = "mesh.bench.flash_process" if workload.disk is BenchDisk.FLASH else "mesh"
+    taps: list[dict[str, float]] = []
+    async with processes.open_processes(lambda child, output: None) as group:
+        reader = await group.start("the reader", "reader", "run", *options, *local, module=module)
+        address = (await reader.expect(event("screen"), "it serves its page")).fields["address"]
+        group.nursery.start_soon(browse, browser, address, scratch / "browser", (1280, 800))
+        counter = _Counter(reader, line, workload.chip, random.Random(workload.seed))
+        await counter.wait_for_page()
+        while len(taps) < workload.taps:
+            if len(taps) % SALES_PER_WRISTBAND == 0:
+                group.discard_output()
+                await counter.issue_wristband()
+            taps.append(await counter.time_sale())
+            if len(taps) % 100 == 0:
+                report(f"{len(taps)} of {workload.taps} taps")
+    return taps
+
+
+class _Counter:
+    """Plays the cashier and the guests of one register."""
+
+    def __init__(self, reader: processes.ChildProcess, line: PtyBoard, chip: Chip, rng: random.Random) -> None:
+        self._reader, self._line, self._chip, self._rng = reader, line, chip, rng
+        self._wristband: CardImage
+
+    async def wait_for_page(self) -> None:
+        for _attempt in range(PAGE_LOAD_ATTEMPTS):
+            if await self.issue_wristband():
+                return
+        raise LocalError("the measurement is invalid: the browser never painted a result")
+
+    async def issue_wristband(self) -> bool:
+        """Top up a blank wristband for the following sales. Return True if the page painted the result."""
+        self._wristband = blank_image(self._rng.randbytes(8), self._chip)
+        return await self._pay("topup 20.00") is not None
+
+    async def time_sale(self) -> dict[str, float]:
+        """Return a sale's total and stages in microseconds, and its commands and bytes."""
+        if (timings := await self._pay("sale 1.00")) is None:
+            raise LocalError("the measurement is invalid: the browser did not paint a result")
+        return timings
+
+    async def _pay(self, order: str) -> dict[str, float] | None:
+        board, chip = self._line.board, ActiveChip(self._wristband)
+        gone_at_poll = board.commands[IN_LIST_PASSIVE_TARGET] + MISSES_TO_BE_GONE + 1
+        since = await self._reader.send_line(order)
+        await self._reader.expect(event("amber", notice="armed"), "it waits for a wristband", since=since)
+        with trio.move_on_after(processes.WAIT_S_MAX):
+            while board.commands[IN_LIST_PASSIVE_TARGET] < gone_at_poll:  # noqa: ASYNC110 - counted in another thread
+                await trio.sleep(0.01)
+        await trio.sleep(self._rng.uniform(*GUEST_DELAY_S))
+        board.history.clear()
+        entered_s, entered_at = time.monotonic(), trio.current_time()
+        board.chip = present_chip(chip.image, chip.transceive)
+        result = await self._reader.expect(lambda line: line.event in {"green", "red"}, "a tap ended", since=since)
+        board.chip, self._wristband, commands = None, chip.image, commands_of_tap(list(board.history))
+        if result.event == "red":
+            raise LocalError(f"the measurement is invalid, a tap was refused: {result.fields['staff']}")
+        if (painted := await self._reader.wait_for(PAINT_S_MAX, event("painted"), since=since)) is None:
+            return None
+        line_bytes = sum(command.line_bytes for command in commands)
+        stages = {
+            "waiting_for_poll": (commands[0].received_s - entered_s) * 1e6,
+            "air": sum(command.air_us for command in commands),
+            "pn532_firmware": sum(command.firmware_us for command in commands),
+            "serial_line": transfer_s(line_bytes, self._line.baud) * 1e6,
+            "paint": painted.fields["ms"] * 1e3,
+        }
+        total_us = (result.at - entered_at) * 1e6 + stages["paint"]
+        stages["software_and_disk"] = total_us - sum(stages.values())
+        return stages | {"total": total_us, "commands": len(commands), "bytes": line_bytes}
+
+
+def commands_of_tap(history: list[HostCommand]) -> list[HostCommand]:
+    """Return the commands from the poll that found the wristband to the last exchange with it."""
+    commands = list(dropwhile(lambda command: not command.air_us, history))
+    while commands and commands[-1].code != IN_COMMUNICATE_THRU:
+        commands.pop()
+    return commands
