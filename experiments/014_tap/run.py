@@ -28,7 +28,7 @@ ROWS: Final = {
     "signature": ("signatures or MACs", "10"),
     "ledger": ("wristband state, limits and own log", "10"),
     "fsync": ("disk: two syncs", "the remainder"),
-    "total": ("**whole tap,** without the screen", "90 / 200"),
+    "total": ("**poll to approval**", "90 / 200"),
     "own": ("software overhead: without wristband and disk", "3.2 / 21"),
 }
 

@@ -107,7 +107,8 @@ class Transport:
             raise OSError(errno.ENODEV, "No such device")
         if bytes(frame) == ACK:
             return
-        code, data = (body := bytes(frame[8 if frame[3:5] == EXTENDED else 5 : -2]))[1], body[2:]
+        body = bytes(frame[8 if frame[3:5] == EXTENDED else 5 : -2])
+        code, data = body[1], body[2:]
         self.commands[code] += 1
         chip, received_s = self.chip, time.monotonic()
         response = _encode_frame(bytes([0xD5, code + 1]) + self._execute(code, data, chip))

@@ -27,7 +27,7 @@ from mesh.demo.phone import browse, find_browser
 from mesh.demo.processes import DemoFailed, event
 from mesh.errors import LocalError
 from reader.chips.emulator import ActiveChip
-from reader.chips.image import CardImage, blank_image
+from reader.chips.image import blank_image
 from reader.chips.opening import transfer_s
 from reader.chips.timing import Chip
 from reader.program.tap_loop import MISSES_TO_BE_GONE
@@ -116,7 +116,7 @@ class _Counter:
 
     def __init__(self, reader: processes.ChildProcess, line: PtyBoard, chip: Chip, rng: random.Random) -> None:
         self._reader, self._line, self._chip, self._rng = reader, line, chip, rng
-        self._wristband: CardImage
+        self._wristband = blank_image(None, chip)
 
     async def wait_for_page(self) -> None:
         for _attempt in range(PAGE_LOAD_ATTEMPTS):
@@ -136,6 +136,7 @@ class _Counter:
         return timings
 
     async def _pay(self, order: str) -> dict[str, float] | None:
+        """Enter an order, and tap once the last wristband counts as gone. Return None if nothing was painted."""
         board, chip = self._line.board, ActiveChip(self._wristband)
         gone_at_poll = board.commands[IN_LIST_PASSIVE_TARGET] + MISSES_TO_BE_GONE + 1
         since = await self._reader.send_line(order)
@@ -148,7 +149,7 @@ class _Counter:
         entered_s, entered_at = time.monotonic(), trio.current_time()
         board.chip = present_chip(chip.image, chip.transceive)
         result = await self._reader.expect(lambda line: line.event in {"green", "red"}, "a tap ended", since=since)
-        board.chip, self._wristband, commands = None, chip.image, commands_of_tap(list(board.history))
+        board.chip, self._wristband, commands = None, chip.image, _commands_of_tap(list(board.history))
         if result.event == "red":
             raise LocalError(f"the measurement is invalid, a tap was refused: {result.fields['staff']}")
         if (painted := await self._reader.wait_for(PAINT_S_MAX, event("painted"), since=since)) is None:
@@ -166,7 +167,7 @@ class _Counter:
         return stages | {"total": total_us, "commands": len(commands), "bytes": line_bytes}
 
 
-def commands_of_tap(history: list[HostCommand]) -> list[HostCommand]:
+def _commands_of_tap(history: list[HostCommand]) -> list[HostCommand]:
     """Return the commands from the poll that found the wristband to the last exchange with it."""
     commands = list(dropwhile(lambda command: not command.air_us, history))
     while commands and commands[-1].code != IN_COMMUNICATE_THRU:

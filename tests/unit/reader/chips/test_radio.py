@@ -143,10 +143,11 @@ def test_field_is_reset_between_any_two_polls():
     assert transport.steps == "-P-P-P-P"
 
 
+@DRIVERS
 @pytest.mark.parametrize("kind", REAL_CHIPS)
-def test_removed_wristband_and_unplugged_reader_raise_different_errors(kind):
+def test_removed_wristband_and_unplugged_reader_raise_different_errors(kind, driver):
     transport = Transport()
-    radio = Radio(frontend(transport))
+    radio = Radio(frontend(transport, driver))
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
     chip = find(radio)
     transport.chip = None
@@ -170,10 +171,11 @@ class Reporting(Transport):
             super().write(frame)
 
 
-def test_reader_error_is_retried_three_times():
+@DRIVERS
+def test_reader_error_is_retried_three_times(driver):
     transport = Reporting()
     transport.chip = Memory(blank_image(b"serial 1", Chip.NTAG213)).on_antenna()
-    radio = Radio(frontend(transport))
+    radio = Radio(frontend(transport, driver))
     transport.errors = 3
     assert radio.poll() is not None
     transport.errors = 4
@@ -194,11 +196,12 @@ class Slow(Transport):
         return super().read(timeout)
 
 
-def test_late_response_is_not_attributed_to_the_next_command():
+@DRIVERS
+def test_late_response_is_not_attributed_to_the_next_command(driver):
     transport = Slow()
     band = Memory(blank_image(b"serial 1", Chip.NTAG213))
     transport.chip = band.on_antenna()
-    radio = Radio(frontend(transport))
+    radio = Radio(frontend(transport, driver))
     chip = find(radio)
     transport.is_late = True
     with pytest.raises(ChipLost):
@@ -223,21 +226,23 @@ class TimeoutSpy(Transport):
         return super().read(timeout)
 
 
+@DRIVERS
 @pytest.mark.parametrize("kind", REAL_CHIPS)
-def test_host_waits_longer_for_a_chip_than_the_device_does(kind):
+def test_host_waits_longer_for_a_chip_than_the_device_does(kind, driver):
     """An ACR122U cannot abort a command, so a late response would be attributed to the next command."""
     transport = TimeoutSpy()
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
-    chip = find(Radio(frontend(transport)))
+    chip = find(Radio(frontend(transport, driver)))
     for _ in range(2):
         chip.read_slots()
         assert transport.host_ms >= transport.device_ms + 99
 
 
-def test_corrupt_response_is_retried_once():
+@DRIVERS
+def test_corrupt_response_is_retried_once(driver):
     transport = Transport()
     transport.chip = Memory(blank_image(b"serial 1", Chip.NTAG215)).on_antenna()
-    chip = find(Radio(frontend(transport)))
+    chip = find(Radio(frontend(transport, driver)))
     real, garbled = Transport._through, iter([True, False, True, True])
 
     def through(self: Transport, data: bytes) -> bytes:
