@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import click
@@ -21,7 +22,9 @@ from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.storage.quarantine import quarantine_replica
+from mesh.shell.system import clock
 from mesh.shell.system.files import read_file
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 
 @click.group()
@@ -80,6 +83,13 @@ def show(directory: Path) -> None:
         identity = load_identity(directory)
     echo(describe_device(identity.certificate))
     echo(f"Venue fingerprint {identity.root.fingerprint}")
+
+
+@device.command("set-clock", hidden=True)
+def set_clock() -> None:
+    """Answer one request from tapmesh-clock.socket on standard input."""
+    request = sys.stdin.buffer.readline(clock.LINE_BYTES_MAX)
+    echo(clock.answer_request(request, SYSTEM_RUNTIME, clock.is_kernel_synchronised(), clock.set_system_clock))
 
 
 @device.command("set-aside")

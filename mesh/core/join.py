@@ -5,6 +5,7 @@
     secret     = [1, secret(7)]                        device -> office, once the TLS certificate matches the code's pin
     assignment = [1, name, [role, ...], zone or null]  office -> device
     request, response                                  as in mesh.core.enrolment
+    clock      = [Unix ms, time zone or null]          office -> device, after the response, if both ends support it
     refusal    = [0, reason]                           office -> device, in place of an assignment or response
 
 Each message is deterministic CBOR with a 4-byte length prefix. Codes are issued in *sheets*. A code is accepted if:
@@ -19,6 +20,7 @@ rather than stored, so a crash between two writes can neither lose a code nor le
 from __future__ import annotations
 
 import hmac
+import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -42,6 +44,7 @@ _REASON_CHARS_MAX: Final = 1000
 _ALREADY_USED: Final = "was already used by a device"
 """A refusal has no type on the wire, so devices recognise this phrase."""
 _DIGEST_BYTES: Final = 32
+_TIME_ZONE: Final = re.compile(r"[A-Za-z][A-Za-z0-9_+-]{0,31}(/[A-Za-z0-9_+-]{1,32}){0,2}")
 _ROLES: Final = {role.value: role for role in Role}
 
 
@@ -120,6 +123,23 @@ def parse_assignment(data: bytes) -> DeviceAssignment:
     if len(fields) != 4 or fields[0] is True or fields[0] != JOIN_VERSION:
         raise BadJoinMessage("the office runs another version: use the same version on both machines")
     return _parse_assignment(fields[1:], BadJoinMessage)
+
+
+def is_time_zone_name(name: str) -> bool:
+    return _TIME_ZONE.fullmatch(name) is not None
+
+
+def encode_clock(unix_ms: int, time_zone: str | None) -> bytes:
+    return encode([unix_ms, time_zone])
+
+
+def parse_clock(data: bytes) -> tuple[int, str | None]:
+    """Return the office's Unix time in milliseconds and its time zone, or raise :class:`PeerError`."""
+    match decode_array(data, bytes_max=limits.JOIN_REPLY_BYTES_MAX):
+        case [int(unix_ms), (str() | None) as zone] if zone is None or is_time_zone_name(zone):
+            return unix_ms, zone
+        case _:
+            raise BadJoinMessage("expected the office's clock: [Unix milliseconds, time zone or null]")
 
 
 def encode_refusal(sentence: str) -> bytes:

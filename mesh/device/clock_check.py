@@ -3,7 +3,8 @@
 The first of these that applies decides:
 
 1. A clock before this software's release is wrong.
-2. It is wrong if more than half of the clocks, its own included, agree on another time. One peer never outvotes it.
+2. If a reliable time is known (:mod:`mesh.device.time_source`), it is wrong if it differs from that. Otherwise it is
+   wrong if more than half of the clocks, its own included, agree on another time. One peer never outvotes it.
 3. It is right if a peer agrees with it, or if staff have confirmed it.
 4. It is wrong if it is decades after the release.
 5. It is wrong if it is before the price list's publication, or before the device's own last sale.
@@ -38,6 +39,7 @@ class ClockFault(Enum):
 
     BEFORE_RELEASE = "before_release"
     PEERS_DISAGREE = "peers_disagree"
+    SOURCE_DISAGREES = "source_disagrees"
     FAR_FUTURE = "far_future"
     BEFORE_PRICE_LIST = "before_price_list"
     BEFORE_OWN_ENTRY = "before_own_entry"
@@ -53,6 +55,8 @@ class ClockEvidence:
     published_ms: int = 0
     own_entry_ms: int = 0
     is_confirmed: bool = False
+    source_offset_ms: int | None = None
+    """The offset of the office's time, network time or the time that staff entered, if any of these is known."""
 
 
 def find_clock_fault(evidence: ClockEvidence) -> ClockFault | None:
@@ -61,8 +65,11 @@ def find_clock_fault(evidence: ClockEvidence) -> ClockFault | None:
     if now_ms < RELEASE_MS:
         return ClockFault.BEFORE_RELEASE
     peers = [offset for offset in evidence.peer_offsets_ms if now_ms + offset >= RELEASE_MS]
-    if _is_outvoted(peers):
-        return ClockFault.PEERS_DISAGREE
+    if evidence.source_offset_ms is None:
+        if _is_outvoted(peers):
+            return ClockFault.PEERS_DISAGREE
+    elif abs(evidence.source_offset_ms) > TOLERANCE_MS:
+        return ClockFault.SOURCE_DISAGREES
     if evidence.is_confirmed or any(abs(offset) <= TOLERANCE_MS for offset in peers):
         return None
     if now_ms > RELEASE_MS + LIFETIME_MS:

@@ -29,7 +29,9 @@ from mesh.shell.join.stream import ConnectionLost, JoinStream, office_context
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.clock import read_time_zone
 from mesh.shell.system.output import Output
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 WELCOME_PORT: Final = 7401
 _RESPONSE_S_MAX: Final = 600.0
@@ -109,6 +111,9 @@ class JoinServer:
             await connection.send(join.encode_refusal(str(error)), timeout_s=limits.JOIN_STEP_S_MAX)
             return
         await connection.send(response, timeout_s=_RESPONSE_S_MAX)
+        if connection.carries_clock:
+            clock = join.encode_clock(SYSTEM_RUNTIME.unix_ms(), read_time_zone(SYSTEM_RUNTIME))
+            await connection.send(clock, timeout_s=limits.JOIN_STEP_S_MAX)
         self._emit_joined(certificate, address, first=first)
 
     async def _check_code(self, connection: JoinStream, secret: bytes, address: str) -> join.DeviceAssignment:

@@ -17,6 +17,7 @@ from mesh.core.revocation import RevocationStatement
 from mesh.limits import HOPS_MAX
 from mesh.replication.contacts import Contact
 from mesh.replication.frontier import Segment
+from mesh.replication.messages import Clock
 
 # -- Events --------------------------------------------------------------------------------------------------------
 
@@ -289,6 +290,13 @@ class ContactsReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class ClockReceived:
+    """Pass a peer's time to the application. Replication does not use it."""
+
+    clock: Clock
+
+
+@dataclass(frozen=True, slots=True)
 class Note:
     """A diagnostic message for the operator."""
 
@@ -313,5 +321,6 @@ Effect: TypeAlias = (
     | InSync
     | LogReleased
     | ContactsReceived
+    | ClockReceived
     | Note
 )

@@ -48,6 +48,7 @@ class MessageType(IntEnum):
     TELL = 13
     CONTACTS = 14
     REVOKED = 15
+    CLOCK = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,6 +181,15 @@ class RevocationNotice:
     statement: bytes
 
 
+@dataclass(frozen=True, slots=True)
+class Clock:
+    """The best time that the sender knows, and its rank (docs/spec/time.md). Only on links that negotiated it."""
+
+    source: int
+    revision: int
+    unix_ms: int
+
+
 Message: TypeAlias = (
     Hello
     | Buckets
@@ -197,6 +207,7 @@ Message: TypeAlias = (
     | DurableAck
     | Contacts
     | RevocationNotice
+    | Clock
 )
 
 BYE_CHARS_MAX: Final = 200
@@ -252,6 +263,8 @@ def _shape(message: Message) -> Sequence[Value]:  # noqa: C901, PLR0912 - one ca
             shape = [int(MessageType.CONTACTS), [contact_shape(contact) for contact in contacts]]
         case RevocationNotice(statement):
             shape = [int(MessageType.REVOKED), statement]
+        case Clock(source, revision, unix_ms):
+            shape = [int(MessageType.CLOCK), source, revision, unix_ms]
     return shape
 
 
@@ -301,6 +314,8 @@ def _extension_message(shape: Sequence[object]) -> Message:
             return Contacts(tuple(map(parse_contact, contacts)))
         case [MessageType.REVOKED, bytes(statement)] if len(statement) <= limits.ENTRY_BODY_BYTES_MAX:
             return RevocationNotice(statement)
+        case [MessageType.CLOCK, source, revision, unix_ms]:
+            return Clock(_count(source), _count(revision), _count(unix_ms))
         case _:
             raise BadMessage(f"a message of type {shape[0]} does not have this shape")
 

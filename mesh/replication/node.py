@@ -400,7 +400,7 @@ class Node:
                 except PeerError as error:
                     self._drop(link_id, str(error), effects)
 
-    def _on_message(
+    def _on_message(  # noqa: C901 - one case per message type
         self, link_id: int, link: PeerState, message: messages.Message, now: float, effects: list[Effect]
     ) -> None:
         match message:
@@ -431,6 +431,8 @@ class Node:
                 self._durability.on_ack(link_id, message, link.peer)
             case messages.Contacts(contacts):
                 effects.append(events.ContactsReceived(link_id, contacts))
+            case messages.Clock():
+                effects.append(events.ClockReceived(message))
             case messages.RevocationNotice(body):
                 self._on_revocation_notice(link.peer, body, effects)
             case messages.Bye(reason):

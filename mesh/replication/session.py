@@ -4,7 +4,7 @@
   limited to `HELLO_FRAME_BYTES_MAX`.
 * After that, every other message is legal at any time, because anti-entropy can restart whenever digests differ.
 * A second hello, or anything after a bye, is a protocol violation.
-* An *extended* link, which both ends negotiated, also carries contacts, and a revocation even before the hello.
+* An *extended* link, which both ends negotiated, also carries contacts, clocks, and a revocation even before the hello.
 
 No state survives the connection. :mod:`.node` interprets the messages.
 """
@@ -49,6 +49,7 @@ EXTENDED_TRANSITIONS: Final = TRANSITIONS | {
     (SessionState.EXPECT_HELLO, messages.RevocationNotice): SessionState.EXPECT_HELLO,
     (SessionState.LIVE, messages.RevocationNotice): SessionState.LIVE,
     (SessionState.LIVE, messages.Contacts): SessionState.LIVE,
+    (SessionState.LIVE, messages.Clock): SessionState.LIVE,
 }
 
 

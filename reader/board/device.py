@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import re
 import shutil
 from contextlib import suppress
@@ -28,12 +29,15 @@ from mesh.shell.storage.bootstrap import SAVED_BOOTSTRAP_FILE
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
 from mesh.shell.system.files import replace_advisory_file
 from mesh.shell.system.lock import StoreInUse, is_locked
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.board.machine import BoardError, Machine
 from reader.board.plan import Settings, Units
 
 STATE: Final = "/var/lib/tapmesh"
 BOARD_SETTINGS: Final = "/etc/tapmesh/board.toml"
 MACHINE_SETTINGS: Final = "/etc/tapmesh/device.toml"
+OFFICE_CLOCK_FILE: Final = "office-clock.json"
+"""The office's time and time zone, from joining until setup has applied them: [boot id, time of the boot, zone]."""
 _DEFAULT_NAME: Final = "device"
 _USED_CODE_FILE: Final = "join-code.sha256"
 """Recognises the code that enrolled the device, so that repeating the command does not need the office."""
@@ -110,7 +114,9 @@ class BoardDevice:
         was_blank = not self.directory.exists()
         failure: TapmeshError | None = None
         try:
-            run_interruptible(join)
+            if (clock := run_interruptible(join).clock) is not None:
+                saved = [SYSTEM_RUNTIME.since_start()[0], clock.boot_ms, clock.time_zone]
+                replace_advisory_file(self.directory / OFFICE_CLOCK_FILE, json.dumps(saved).encode())
         except* TapmeshError as errors:
             failure = most_severe_error(errors)
         match failure:

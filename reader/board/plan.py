@@ -21,6 +21,7 @@ HARDWARE_KEYS: Final = ("device", "screen", "tablets", "card_terminal", "printer
 """The settings that describe the board. All others belong to its event."""
 SCREEN_PORT: Final = "7480"
 LEDGER_PORT: Final = 7443
+CLOCK_UNIT: Final = "tapmesh-clock.socket"
 _PLAIN_UNITS: Final = frozenset({"courier", "gateway", "settlement"})
 """Each has a unit without an instance name, for the directory of the same name."""
 _HEADER: Final = (
@@ -62,7 +63,8 @@ class Units:
         """Return every unit that may use the device, in the order in which to start them."""
         programs = ("reader", *sorted(_PLAIN_UNITS), "dashboard", "fiscal")
         instances = (f"tapmesh-{program}@{self.name}.service" for program in programs)
-        return list(dict.fromkeys([self.orders, *map(self.program, programs), *instances, self.fiscal, self.kiosk]))
+        units = [CLOCK_UNIT, self.orders, *map(self.program, programs), *instances, self.fiscal, self.kiosk]
+        return list(dict.fromkeys(units))
 
 
 def apply_changes(saved: Settings, changes: Changes) -> Settings:

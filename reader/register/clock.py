@@ -14,34 +14,40 @@ import trio
 
 from mesh.core.entry import decode_entry
 from mesh.device.clock_check import TOLERANCE_MS, ClockEvidence, ClockFault, find_clock_fault
+from mesh.device.time_source import is_plausible
 from mesh.messages import _, sentences, with_console_text
 from mesh.shell.devices.device import Device
+from mesh.shell.devices.timekeeper import SET_BY_HAND
 from mesh.shell.system.alerts import Alert
+from mesh.shell.system.clock import ClockNotSet, has_clock_service, has_network_time, read_boot_ms
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
 from reader.orders.local_time import format_local_time
+from reader.register.drawer import RegisterError
 from reader.register.own_sales import scan_own_entries
 from reader.register.reply import RegisterReply
 
 CLOCK_IS_RIGHT: Final = "clock is right"
 """The command with which staff confirm the clock until the next restart."""
 POLL_S: Final = 1.0
-_SET_CLOCK: Final = "set the clock (timedatectl set-time)"
+_EXAMPLE: Final = "clock 2026-07-04 21:30"
+_SET_AT_REGISTER: Final = "set the clock (More, Screen, Date and time; or type 'clock YYYY-MM-DD HH:MM')"
 _REASONS: Final[Mapping[ClockFault, str]] = {
     ClockFault.BEFORE_RELEASE: _("which is before this software was released"),
     ClockFault.PEERS_DISAGREE: _("but the other devices agree on another time"),
+    ClockFault.SOURCE_DISAGREES: _("but a more reliable clock shows another time"),
     ClockFault.FAR_FUTURE: _("which is decades after this software was released"),
     ClockFault.BEFORE_PRICE_LIST: _("which is before the price list was published"),
     ClockFault.BEFORE_OWN_ENTRY: _("which is before this register was last used"),
 }
-_NOT_CONFIRMABLE: Final = frozenset({ClockFault.BEFORE_RELEASE, ClockFault.PEERS_DISAGREE})
+_NOT_CONFIRMABLE: Final = frozenset({ClockFault.BEFORE_RELEASE, ClockFault.PEERS_DISAGREE, ClockFault.SOURCE_DISAGREES})
 
 
 class RegisterClock:
     def __init__(self, device: Device) -> None:
         self._device = device
-        self._boot_ms = self._read_boot_ms()
+        self._boot_ms = read_boot_ms(device.surroundings)
         self._own_entry_ms = 0
         """The time of the last money entry that an earlier process wrote."""
         self._price_list, self._published_ms = b"", 0
@@ -64,13 +70,34 @@ class RegisterClock:
         return self.minute() if self.fault() is None else None
 
     def fault(self) -> ClockFault | None:
-        if self._read_boot_ms() < self._boot_ms - TOLERANCE_MS:
+        if read_boot_ms(self._device.surroundings) < self._boot_ms - TOLERANCE_MS:
             self._own_entry_ms = 0  # The clock was set back on purpose, so it had been fast.
         now_ms = self._device.surroundings.unix_ms()
         offsets_ms = self._device.neighbours.clock_offsets_ms(now_ms, trio.current_time())
+        source_ms = self._device.timekeeper.offset_ms()
         return find_clock_fault(
-            ClockEvidence(now_ms, offsets_ms, self._published_ms, self._own_entry_ms, self._is_confirmed)
+            ClockEvidence(now_ms, offsets_ms, self._published_ms, self._own_entry_ms, self._is_confirmed, source_ms)
         )
+
+    async def execute(self, arguments: str, authorise: Callable[[str], None]) -> RegisterReply:
+        """Show, confirm or set the clock. `authorise` gets a description of the change, and may refuse it."""
+        if f"clock {arguments}" == CLOCK_IS_RIGHT:
+            return self.confirm()
+        if arguments:
+            await self._set(_parse_local_time(arguments), authorise)
+        return self._reply(self.fault())
+
+    async def _set(self, unix_ms: int, authorise: Callable[[str], None]) -> None:
+        if has_network_time(self._device.surroundings):
+            raise RegisterError(_("this register gets its time from the internet. Nothing was changed"))
+        if not has_clock_service(self._device.surroundings):
+            raise RegisterError(_("set this computer's clock in its system settings. Nothing was changed"))
+        authorise(_("Set the clock to {time}").format(time=format_local_time(unix_ms)[:16]))
+        try:
+            await self._device.timekeeper.set(unix_ms)
+        except ClockNotSet as error:
+            raise RegisterError(_("the clock could not be set: {reason}").format(reason=str(error))) from error
+        self._is_confirmed = True
 
     def confirm(self) -> RegisterReply:
         """Take staff's word that the clock is right and the stored timestamps are wrong."""
@@ -80,7 +107,7 @@ class RegisterClock:
 
     def alerts(self) -> list[Alert]:
         fault = self.fault()
-        return [] if fault is None else [Alert("clock", self._warning(fault), _remedy(fault))]
+        return [] if fault is None else [Alert("clock", self._warning(fault), self._remedy(fault))]
 
     async def run(self, show: Callable[[RegisterReply], None], note: Callable[[str], None]) -> None:
         """Tell staff when the clock becomes wrong or right, and `note` which time hourly prices follow."""
@@ -92,7 +119,7 @@ class RegisterClock:
                 has_noted = True
                 note(
                     f"Timed prices follow this machine's local time: it is {self._local_time():%H:%M %Z (UTC%z)}"
-                    ". If the time zone is wrong, set it (timedatectl set-timezone) and restart."
+                    ". If the time zone is wrong, set it (timedatectl set-timezone)."
                 )
             fault = self.fault()
             if (fault is not None) != was_wrong:
@@ -109,10 +136,6 @@ class RegisterClock:
         self._published_ms = min((decode_entry(entry).time_ms for entries in stored for entry in entries), default=0)
         self._price_list = current.digest
         self._has_hourly_prices = any(product.hours for product in current.at(self._device.certificate.name).products)
-
-    def _read_boot_ms(self) -> int:
-        """Return the wall clock's time at boot, which changes only when the clock is set."""
-        return self._device.surroundings.unix_ms() - self._device.surroundings.since_start()[1]
 
     def _local_time(self) -> datetime:
         return datetime.fromtimestamp(self._device.surroundings.unix_ms() / 1000, UTC).astimezone()
@@ -136,11 +159,24 @@ class RegisterClock:
             panel = Panel(Light.PLAIN, _("CLOCK"), staff=text)
             return RegisterReply("clock", text, panel, fields={"text": text, "fault": None})
         warning = self._warning(fault)
-        text = f"{warning} To fix it, {_remedy(fault)}."
+        text = f"{warning} To fix it, {self._remedy(fault)}."
         fields: dict[str, Json] = {"text": text, "fault": fault.value, "level": Level.WARNING}
-        panel = Panel(Light.AMBER, _("CLOCK"), staff=with_console_text(warning, text))
+        how = _("To set it, touch More, Screen, Date and time.") if has_clock_service(self._device.surroundings) else ""
+        panel = Panel(Light.AMBER, _("CLOCK"), staff=with_console_text(sentences(warning, how), text))
         return RegisterReply("clock", f"WARNING: {text}", panel, fields=fields)
 
+    def _remedy(self, fault: ClockFault) -> str:
+        remedy = _SET_AT_REGISTER if has_clock_service(self._device.surroundings) else SET_BY_HAND
+        return remedy if fault in _NOT_CONFIRMABLE else f"{remedy}, or type '{CLOCK_IS_RIGHT}' at the register"
 
-def _remedy(fault: ClockFault) -> str:
-    return _SET_CLOCK if fault in _NOT_CONFIRMABLE else f"{_SET_CLOCK}, or type '{CLOCK_IS_RIGHT}' at the register"
+
+def _parse_local_time(typed: str) -> int:
+    """Return Unix milliseconds. A time that occurs twice when summer time ends is taken as the first."""
+    try:
+        unix_ms = round(1000 * datetime.strptime(typed, "%Y-%m-%d %H:%M").astimezone().timestamp())
+    except (ValueError, OverflowError):
+        text = _("enter a valid date and time, like {example}. Nothing was changed")
+        raise RegisterError(text.format(example=repr(_EXAMPLE))) from None
+    if not is_plausible(unix_ms):
+        raise RegisterError(_("{time} cannot be right: check the year. Nothing was changed").format(time=typed))
+    return unix_ms

@@ -8,6 +8,7 @@
     receipt topup     print topup
     print report      print z        print z 3
     back 412          back 412 fries, 2 beer
+    clock             clock 2026-07-04 21:30
 
 `back` produces a refund order for the checkout. The other commands leave an armed order alone.
 
@@ -34,7 +35,7 @@ from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.display.translation import ENGLISH, Translator
 from reader.register.cashiers import Cashiers
-from reader.register.clock import CLOCK_IS_RIGHT, RegisterClock
+from reader.register.clock import RegisterClock
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import PAPER_COLUMNS
 from reader.register.own_sales import (
@@ -53,7 +54,9 @@ from reader.register.state import CONSOLE
 from reader.register.top_up_receipt import TopUpReceipts
 from reader.tap.commands import RefundOrder
 
-_REGISTER_COMMAND: Final = re.compile(r"(sign ?(in|out)|float|put in|take out|count|report|receipt|print|back)( |$)")
+_REGISTER_COMMAND: Final = re.compile(
+    r"(sign ?(in|out)|float|put in|take out|count|report|receipt|print|back|clock)( |$)"
+)
 _AMOUNT_AND_NOTE: Final = re.compile(r"(\S+)(?:\s+(.*))?")
 _PRINT_REPORT: Final = re.compile(r"print (?:x|report|x[ -]?report|(?P<z>z|z[ -]?report) ?(?P<number>\d{1,20})?)")
 _RECEIPT_ID: Final = re.compile(r"(?:(?P<series>\d{1,20})-)?(?P<number>\d{1,20})")
@@ -93,7 +96,7 @@ class Register:
         return (await self.drawer.day()).expected_minor
 
     def handles(self, line: str) -> bool:
-        return line == CLOCK_IS_RIGHT or _REGISTER_COMMAND.match(line) is not None
+        return _REGISTER_COMMAND.match(line) is not None
 
     async def execute(self, line: str, screen: str = CONSOLE) -> RegisterResult | None:
         """Execute a line that `permissions` has admitted, or return None if it is not a register command.
@@ -109,8 +112,8 @@ class Register:
             case ["sign", "out"] | ["signout"]:
                 await self.cashiers.sign_out(screen)
                 return notice_reply("signed_in", _("SIGNED OUT"), _("Nobody is signed in here."), cashier=0, name="")
-            case ["clock", "is", "right"]:
-                return self.clock.confirm()
+            case ["clock", *words]:
+                return await self.clock.execute(" ".join(words), partial(self.permissions.require_supervisor, screen))
             case ["float", *amount]:
                 minor = self._amount(" ".join(amount), "float 100")
                 await self.drawer.open(minor, partial(self.permissions.authorise, screen), self.before_float)

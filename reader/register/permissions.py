@@ -74,6 +74,9 @@ COMMANDS: Final[Mapping[str, Permission]] = {
 """By the first one or two words of a command. Any other input, such as a scanned voucher, needs a cashier."""
 _APPROVE: Final = re.compile(r"approve(?: (?P<pin>\S+)(?: (?P<line>.+))?)?")
 _LATE_APPROVAL: Final = re.compile(r"\Wapprove\W*\d{4,8}\b")
+_HOW: Final = with_console_text(
+    _("a supervisor must enter their PIN"), "a supervisor must type 'approve' and their PIN"
+)
 _PIN: Final = re.compile(r"\d{4,8}")
 
 
@@ -96,6 +99,10 @@ class PinNeeded(RegisterError):
         self.verb, self.title = verb, title
 
 
+def _ask_supervisor(message: str, action: str) -> PinNeeded:
+    return PinNeeded(message, "approve", _("Supervisor's PIN: {action}").format(action=action))
+
+
 @dataclass(slots=True)
 class _Request:
     """A screen's latest command."""
@@ -108,6 +115,8 @@ class _Request:
     subject: bytes = b""
     """Identifies the sale or top-up that the command meant."""
     is_waiting: bool = False
+    action: str = ""
+    """What a supervisor was asked to approve, if it has no amounts."""
 
 
 class Permissions:
@@ -136,7 +145,8 @@ class Permissions:
             try:
                 request.supervisor = await self._cashiers.find_supervisor(screen, approval["pin"] or "")
             except RegisterError as error:
-                raise self._ask_supervisor(message_of(error), request.shown or {}) from None
+                action = (waiting and waiting.action) or self._describe(request.shown or {})
+                raise _ask_supervisor(message_of(error), action) from None
         others = [item for item in self._requests.items() if item[0] != screen]
         self._requests = dict([*others, (screen, request)][-SCREENS_REMEMBERED_MAX:])
         self._require(find_permission(request.line) or _CASHIER, screen)
@@ -175,11 +185,15 @@ class Permissions:
         if self._cashiers.is_supervisor_at(screen) and GiveawayReason.BEFORE_FLOAT not in amounts:
             return Giveaway(amounts, cashier, cashier)
         request.shown, request.is_waiting = amounts, True
-        how = with_console_text(
-            _("a supervisor must enter their PIN"), "a supervisor must type 'approve' and their PIN"
-        )
         text = _("{action} is above your limit for tonight: {how}. Nothing was changed")
-        raise self._ask_supervisor(text.format(action=self._describe(amounts), how=how), amounts)
+        raise _ask_supervisor(text.format(action=self._describe(amounts), how=_HOW), self._describe(amounts))
+
+    def require_supervisor(self, screen: str, action: str) -> None:
+        """Raise :class:`PinNeeded` if the venue has supervisors, and none stands behind the screen's command."""
+        if not self.has_supervisors or self._cashiers.is_supervisor_at(screen) or self._requests[screen].supervisor:
+            return
+        self._requests[screen].action, self._requests[screen].is_waiting = action, True
+        raise _ask_supervisor(_("{action}: {how}. Nothing was changed").format(action=action, how=_HOW), action)
 
     def _exceeds_limit(self, cashier: int, amounts: Amounts, replaces: bytes) -> bool:
         views, config = self._device.views, self._device.venue.document()
@@ -188,9 +202,6 @@ class Permissions:
             begun = {one.reference: one for one in self.unfinished() if one.cashier == cashier}
         tonight += [begun[reference] for reference in begun.keys() - {replaces, *(one.reference for one in tonight)}]
         return config is None or exceeds_limit(amounts, tonight, config)
-
-    def _ask_supervisor(self, message: str, amounts: Amounts) -> PinNeeded:
-        return PinNeeded(message, "approve", _("Supervisor's PIN: {action}").format(action=self._describe(amounts)))
 
     def _describe(self, amounts: Amounts) -> str:
         config = self._device.venue.document()

@@ -34,6 +34,18 @@ export function asAmount(typed, decimals) {
   return decimals || part ? `${whole || 0}.${part.padEnd(decimals, "0")}` : whole || "0";
 }
 
+// A keypad input of fixed length, whose digits replace the underscores of `mask`.
+function masked(mask) {
+  const length = mask.split("_").length - 1;
+  const fill = (typed) => [...typed].reduce((text, digit) => text.replace("_", digit), mask);
+  return {
+    press: (typed, key) => (typed + key).replace(/\D/g, "").slice(0, length),
+    show: fill,
+    value: fill,
+    isComplete: (typed) => typed.length === length,
+  };
+}
+
 // Keypad input types: how each is edited, displayed, submitted and checked.
 const KINDS = {
   amount: {
@@ -73,6 +85,8 @@ const KINDS = {
     value: (typed) => typed,
     isComplete: (typed) => typed.length === VOUCHER_DIGITS,
   },
+  date: masked("____-__-__"),
+  time: masked("__:__"),
 };
 
 export class Desk {

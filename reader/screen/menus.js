@@ -89,6 +89,7 @@ export function more(app) {
   const screen = () => [
     ...["dark", "light", "sun"].map((theme) => ({ name: TEXTS.screen[theme], lit: () => app.look.theme === theme, act: () => app.setLook({ theme }) })),
     ...["across", "beside"].map((stands) => ({ name: TEXTS.screen[stands], lit: () => app.look.stands === stands, act: () => app.setLook({ stands }) })),
+    entry(TEXTS.clock.title, withCashier(() => setClock(app))),
   ];
 
   desk.menu(TEXTS.more, items);
@@ -100,6 +101,20 @@ function submitOrder(app, name, command) {
   if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
   desk.close();
   app.do(command);
+}
+
+// Ask for the date and time. Other boards will copy them, so spell them out for a check first.
+function setClock(app) {
+  const { desk } = app, labels = TEXTS.clock;
+  const confirm = (date, time) => {
+    const day = new Date(`${date}T00:00Z`), isDate = day.toJSON()?.startsWith(date);
+    const spelled = isDate ? day.toLocaleDateString(undefined, { dateStyle: "full", timeZone: "UTC" }) : date;
+    desk.menu(`${spelled}, ${time}`, () => [
+      { name: labels.change, act: () => { desk.close(); setClock(app); } },
+      { name: labels.confirm, act: commandAction(app, `clock ${date} ${time}`) },
+    ], { wide: true });
+  };
+  desk.ask(labels.date, "date", TEXTS.ok, (date) => desk.ask(labels.time, "time", TEXTS.ok, (time) => confirm(date, time)));
 }
 
 // Call `proceed`, but ask first if the amount is large enough to be a typing mistake. `retype` asks for another.

@@ -141,6 +141,13 @@ export const TEXTS = {
     receipt: _("Last top-up receipt"),
   },
   screen: { dark: _("Dark"), light: _("Light"), sun: _("Sunlight"), across: _("Guest opposite"), beside: _("Guest alongside") },
+  clock: {
+    title: _("Date and time"),
+    date: _("Today's date: year, month, day"),
+    time: _("Time now, on the 24-hour clock"),
+    change: _("Enter again"),
+    confirm: _("Set the clock"),
+  },
   receipts: {
     none: _("No sales yet"),
     show: _("Show QR code"),

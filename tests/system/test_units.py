@@ -11,14 +11,16 @@ import click
 import pytest
 
 from mesh.cli import main
+from mesh.shell.system.clock import CLOCK_SOCKET
 from reader.screen.page_server import LAUNCH_FILE
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 
 UNITS = TREE / "packaging" / "systemd"
 KIOSK = "tapmesh-kiosk@.service"
-SERVICES = sorted(path.name for path in UNITS.glob("*.service") if path.name != KIOSK)
-"""The units that run tapmesh. The kiosk runs a browser, which has its own sandbox."""
+CLOCK = "tapmesh-clock@.service"
+SERVICES = sorted(path.name for path in UNITS.glob("*.service") if path.name not in {KIOSK, CLOCK})
+"""The units that keep tapmesh running. The kiosk runs a browser, which has its own sandbox."""
 COMMAND = "/usr/local/bin/tapmesh"
 EXPOSURE_MAX = 25
 """Tenths, as `systemd-analyze security` counts: 0 is confined entirely, 100 not at all."""
@@ -61,7 +63,7 @@ def laid_out(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.parametrize("name", SERVICES)
+@pytest.mark.parametrize("name", [*SERVICES, CLOCK])
 def test_unit_is_valid_and_confined(name: str, laid_out: Path, require_program: Callable[[str], str]) -> None:
     analyze = require_program("systemd-analyze")
     unit = str(laid_out / name.replace("@.", "@bar-a."))
@@ -98,6 +100,16 @@ def test_unit_restarts_for_at_least_fifteen_minutes_but_not_for_ever(name: str) 
     assert "RestartPreventExitStatus" not in service
     tries_s = int(service["RestartSec"][0]) * int(unit["StartLimitBurst"][0])
     assert 15 * 60 <= tries_s < int(unit["StartLimitIntervalSec"][0])
+
+
+def test_only_the_clock_service_has_a_capability_and_it_cannot_read_the_device() -> None:
+    for name in SERVICES:
+        service = _settings(name, "Service")
+        assert (service["CapabilityBoundingSet"], service["ProtectClock"]) == ([""], ["yes"]), name
+    service = _settings(CLOCK, "Service")
+    assert service["CapabilityBoundingSet"] == service["AmbientCapabilities"] == ["CAP_SYS_TIME"]
+    assert (service["DynamicUser"], service["User"]) == (["yes"], ["tapmesh-clock"])
+    assert _settings("tapmesh-clock.socket", "Socket")["ListenStream"] == [f"/{CLOCK_SOCKET}"]
 
 
 def test_kiosk_has_a_user_of_its_own_and_gets_only_the_launch_file() -> None:

@@ -26,6 +26,7 @@ from mesh.replication.messages import (
     BucketLogs,
     Buckets,
     Bye,
+    Clock,
     Contacts,
     Digest,
     DurableAck,
@@ -377,6 +378,7 @@ def messages(world: World) -> list[tuple[str, Message]]:
             "revoked",
             RevocationNotice(sign_revocation(VENUE._key.sign, serial=BAR_A.certificate.serial, number=1, cut={})),
         ),
+        ("clock", Clock(3, 1, 1_783_159_200_000)),
     ]
 
 
@@ -389,6 +391,7 @@ def wire_vectors(world: World) -> Vector:
         ("type true", [True, [bytes(16)] * 64], "BadMessage"),
         ("type that is text", ["hello"], "BadMessage"),
         ("no array", 0, "NotCanonical"),
+        ("clock before 1970", [16, 3, 1, -1], "BadMessage"),
         ("hello with a short venue id", [0, 3, bytes(31), "", bytes(32), bytes(16)], "BadMessage"),
         ("hello with a zone of 33 characters", [0, 3, bytes(32), "z" * 33, bytes(32), bytes(16)], "BadMessage"),
         ("hello with version true", [0, True, bytes(32), "", bytes(32), bytes(16)], "BadMessage"),

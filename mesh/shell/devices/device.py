@@ -37,6 +37,7 @@ from mesh.shell.devices.own_revocation import revocation_alerts
 from mesh.shell.devices.prover import Prover
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.devices.sealed_keys import load_link_seed, load_wristband_mac_key
+from mesh.shell.devices.timekeeper import Timekeeper
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.storage.damage import explain_own_damage
@@ -136,6 +137,7 @@ class Device(Host):
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None
         """Status hook, set by a register: returns the state of fiscal reporting, or None if the venue has none."""
         self.neighbours = Neighbours(identity.certificate)
+        self.timekeeper = Timekeeper(surroundings, identity.certificate.roles, self.precedence)
         self.history = OwnHistory(identity, self.node.frontier.logs, self.own_logs)
         """The logs that this device signed. `own_logs` has only those in own.db."""
         self._logs.on_money_committed = self.history.note_committed
@@ -199,6 +201,11 @@ class Device(Host):
         if link in self._connected_peers and WRONG_ZONE not in reason:  # A refusal brings no updates.
             self.neighbours.on_link_ended(self._connected_peers[link][0], trio.current_time(), has_failed=has_failed)
         return super().link_ended(link, reason, has_failed=has_failed)
+
+    def _apply_effect(self, effect: events.Effect) -> None:
+        if isinstance(effect, events.ClockReceived):
+            self.timekeeper.on_peer_clock(effect.clock)
+        super()._apply_effect(effect)
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync) -> None:
         if isinstance(effect, events.InSync):

@@ -260,7 +260,7 @@ class Host:
                 self._on_link_progress(effect)
             case events.Note():
                 self.on_notice(notices.OperatorNote(self._describe(effect)))
-            case events.LogReleased():
+            case events.LogReleased() | events.ClockReceived():
                 pass
 
     def _describe(self, note: events.Note) -> str:

@@ -23,6 +23,7 @@ from mesh.core.text import format_count, printable
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.devices.own_revocation import REVOKED_CODE, revocation_alerts
 from mesh.shell.devices.sealed_keys import MISSING_KEY_ALERT
+from mesh.shell.devices.timekeeper import SET_BY_HAND
 from mesh.shell.doctor.checks import (
     Diagnosis,
     ExaminedDevice,
@@ -201,7 +202,7 @@ def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
     """Check the wall clock. Never BAD, because a device can sell with a wrong one."""
     shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(device.now_s))
     facts = {"unix_s": device.now_s}
-    todo = "set the clock (sudo date -s 'YYYY-MM-DD HH:MM'): receipts and time-based prices depend on it"
+    todo = f"{SET_BY_HAND}: receipts and time-based prices depend on it"
     warning = clock_warning(device.now_s)
     if warning is not None:
         return [Diagnosis("clock", Severity.REMARK, warning, todo, facts)]

@@ -14,7 +14,7 @@ from __future__ import annotations
 import secrets
 import shutil
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -23,7 +23,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array
 from mesh.core.enrolment import EnrolmentResponse, parse_response
-from mesh.core.join import DeviceAssignment, encode_secret, parse_assignment, raise_refusal
+from mesh.core.join import DeviceAssignment, encode_secret, parse_assignment, parse_clock, raise_refusal
 from mesh.core.join_code import JoinCode, welcome_pin, welcome_venue
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError, PeerError
@@ -38,6 +38,7 @@ from mesh.shell.service.bootstrap_import import verify_bootstrap
 from mesh.shell.service.settings import SETTINGS_FILE, write_initial_settings
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.system.files import CannotRead, read_file, rename_into_place
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.views.device_views import DeviceViews
 
 SEARCH_S: Final = 20.0
@@ -64,6 +65,13 @@ class KeyNotInToken(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
+class OfficeClock:
+    boot_ms: int
+    """The Unix time, by the office's clock, at which this machine's uptime was zero."""
+    time_zone: str | None
+
+
+@dataclass(frozen=True, slots=True)
 class JoinResult:
     """A completed join. `entries` is the number of entries imported from the bootstrap bundle."""
 
@@ -71,6 +79,8 @@ class JoinResult:
     venue_fingerprint: str
     zone: str | None
     entries: int
+    clock: OfficeClock | None = field(default=None, compare=False)
+    """None if the office runs an earlier release."""
 
 
 async def join_venue(
@@ -150,7 +160,13 @@ async def _join(stream: JoinStream, code: JoinCode, directory: Path, token: Toke
     await stream.send(request, timeout_s=JOIN_STEP_S_MAX)
     data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, timeout_s=_RESPONSE_S_MAX)
     response = await trio.to_thread.run_sync(_validate_response, data, directory, assignment, venue_id)
-    return await trio.to_thread.run_sync(_install, directory, response, assignment)
+    clock = await _receive_clock(stream) if stream.carries_clock else None
+    return replace(await trio.to_thread.run_sync(_install, directory, response, assignment), clock=clock)
+
+
+async def _receive_clock(stream: JoinStream) -> OfficeClock:
+    unix_ms, zone = parse_clock(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX))
+    return OfficeClock(unix_ms - SYSTEM_RUNTIME.since_start()[1], zone)
 
 
 async def _verify_office(stream: JoinStream, code: JoinCode) -> bytes:

@@ -18,6 +18,8 @@ from mesh.shell.system.files import read_private_file
 from mesh.shell.system.pem import load_cert_chain
 
 APPLICATION_PROTOCOL: Final = "tapmesh-join/1"
+CLOCK_PROTOCOL: Final = "tapmesh-join/1+clock"
+"""The same, and the office ends with its time and time zone."""
 _LENGTH_BYTES: Final = 4
 _READ_BYTES: Final = 64 * 1024
 
@@ -39,8 +41,12 @@ class JoinStream:
                 await self._stream.do_handshake()
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             raise ConnectionLost("the TLS handshake failed") from error
-        if self._stream.selected_alpn_protocol() != APPLICATION_PROTOCOL:
+        if self._stream.selected_alpn_protocol() not in {CLOCK_PROTOCOL, APPLICATION_PROTOCOL}:
             raise ConnectionLost("the peer does not speak the join protocol")
+
+    @property
+    def carries_clock(self) -> bool:
+        return self._stream.selected_alpn_protocol() == CLOCK_PROTOCOL
 
     @property
     def certificate(self) -> bytes:
@@ -101,5 +107,5 @@ def device_context() -> ssl.SSLContext:
 
 def _configure(context: ssl.SSLContext) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.set_alpn_protocols([APPLICATION_PROTOCOL])
+    context.set_alpn_protocols([CLOCK_PROTOCOL, APPLICATION_PROTOCOL])
     return context

@@ -45,6 +45,8 @@ class Link:
     outbox: Outbox = field(default_factory=Outbox)
     _wake: trio.Event = field(default_factory=trio.Event)
     closing: str | None = None
+    shared_clock: object = None
+    """Identifies the last time that was sent to the peer."""
     _stall_timer: trio.CancelScope = field(default_factory=trio.CancelScope)
     _monitor: TcpMonitor = field(init=False)
     _detector: SlowLinkDetector = field(init=False)

@@ -23,7 +23,7 @@ from mesh.replication.address_book import AddressBook
 from mesh.replication.contacts import Address, Contact
 from mesh.replication.events import LinkDown, LinkUp, Serve, ZoneChanged
 from mesh.replication.link_policy import Connection, LinkPolicy, Refused, create_overlay
-from mesh.replication.messages import Bye, encode_message
+from mesh.replication.messages import Bye, Clock, encode_message
 from mesh.replication.node import REVOKED_SUFFIX
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
@@ -47,6 +47,7 @@ from mesh.shell.net.probe import answer_probe
 from mesh.shell.net.revocation_report import RevocationReport
 from mesh.shell.net.routes import dialable_addresses, route_of
 from mesh.shell.net.tls import (
+    CLOCK_PROTOCOL,
     EXTENDED_PROTOCOL,
     PROBE_PROTOCOL,
     ForeignCertificate,
@@ -175,6 +176,14 @@ class Network:
 
     def on_in_sync(self, link: int) -> None:
         self._notify_peer_manager(LinkInSync(link))
+
+    def share_clock(self, version: object, message: Clock) -> None:
+        """Send the time to each peer that understands it and has not been sent this version of it."""
+        for number in self.device.node.links.keys() & self.links.keys():
+            link = self.links[number]
+            if link.shared_clock != version and negotiated_protocol(link.stream) == CLOCK_PROTOCOL:
+                link.shared_clock = version
+                self.send(number, encode_message(message))
 
     def _disconnect(self, number: int, reason: str) -> None:
         """Close a link gracefully. The node is informed first, so that it sends nothing after the `Bye`."""
@@ -384,7 +393,7 @@ class Network:
         if decision.replaces is not None:
             self._disconnect(decision.replaces.link, decision.replaces.reason)
         self._last_link_number = number
-        listen, is_extended = self.settings.listen, negotiated_protocol(stream) == EXTENDED_PROTOCOL
+        listen, is_extended = self.settings.listen, negotiated_protocol(stream) in {CLOCK_PROTOCOL, EXTENDED_PROTOCOL}
         interfaces = self.settings.interfaces if listen.is_wildcard else (listen.host,)
         route = route_of(stream, self.port, interfaces, is_outbound=connection.candidate is not None)
         link = self.links[number] = Link(number, connection.peer, stream, scope, route, is_extended)

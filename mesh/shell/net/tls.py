@@ -31,6 +31,10 @@ LINK_PROTOCOL: Final = "tapmesh/3+instance"
 """The ALPN name of a link that starts with an instance id in each direction. Earlier releases negotiate no name."""
 EXTENDED_PROTOCOL: Final = "tapmesh/3+contacts"
 """Like `LINK_PROTOCOL`, and the link also carries peers' addresses and revocation notices."""
+CLOCK_PROTOCOL: Final = "tapmesh/3+clock"
+"""Like `EXTENDED_PROTOCOL`, and the link also carries the time."""
+LINK_PROTOCOLS: Final = (CLOCK_PROTOCOL, EXTENDED_PROTOCOL, LINK_PROTOCOL)
+"""In order of preference."""
 PROBE_PROTOCOL: Final = "tapmesh/3+probe"
 """The ALPN name of a link test by `tapmesh doctor`."""
 INSTANCE_BYTES: Final = 16
@@ -85,7 +89,7 @@ def negotiated_protocol(stream: trio.abc.Stream) -> str | None:
 
 async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | None:
     """Send this process's instance id and return the peer's, or None if the connection does not carry them."""
-    if negotiated_protocol(stream) not in {EXTENDED_PROTOCOL, LINK_PROTOCOL}:
+    if negotiated_protocol(stream) not in LINK_PROTOCOLS:
         return None
     # A client leaves at this point if it expected another device at this address.
     failure = SilentDisconnect if isinstance(stream, TlsStream) and stream.server_side else HandshakeRefused

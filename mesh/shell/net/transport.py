@@ -17,14 +17,7 @@ from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.discovery_events import DiscoveryEvent, NodeAnnouncement
 from mesh.shell.net.listeners import PendingListener, open_listeners
-from mesh.shell.net.tls import (
-    EXTENDED_PROTOCOL,
-    LINK_PROTOCOL,
-    PROBE_PROTOCOL,
-    client_context,
-    handshake,
-    server_context,
-)
+from mesh.shell.net.tls import LINK_PROTOCOLS, PROBE_PROTOCOL, client_context, handshake, server_context
 from mesh.shell.net.tls_stream import TlsListener, TlsStream
 
 
@@ -60,8 +53,8 @@ class TlsTransport:
         self._root = identity.root
         self._server = server_context(identity)
         self._client = client_context(identity)
-        self._server.set_alpn_protocols([EXTENDED_PROTOCOL, LINK_PROTOCOL, PROBE_PROTOCOL])
-        self._client.set_alpn_protocols([EXTENDED_PROTOCOL, LINK_PROTOCOL])
+        self._server.set_alpn_protocols([*LINK_PROTOCOLS, PROBE_PROTOCOL])
+        self._client.set_alpn_protocols(LINK_PROTOCOLS)
 
     async def listen(self, host: str, port: int) -> BoundListeners:
         listeners, port = await open_listeners(host, port, self._report, backlog=HANDSHAKES_MAX)

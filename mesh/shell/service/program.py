@@ -221,6 +221,7 @@ class Program:
     typed: trio.MemoryReceiveChannel[str]
     """Non-empty lines from standard input. The channel closes on a signal, or at EOF with --until-eof."""
     monitor: Monitor = field(default_factory=Monitor)
+    ready: trio.Event = field(default_factory=trio.Event)
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
         self.output.emit(event, text, **fields)
@@ -242,6 +243,7 @@ class Program:
             test_event=is_test,
             **fields,
         )
+        self.ready.set()
 
 
 ProgramBody = Callable[[Program], Awaitable[None]]
@@ -330,6 +332,7 @@ async def _run(
             if options.upstreams or (options.program in _FORWARDS_BESIDE and Role.GATEWAY in device.certificate.roles):
                 nursery.start_soon(load_service("upstreams"), program, options.upstreams)
             nursery.start_soon(watch_free_space, device)
+            nursery.start_soon(_keep_time, program)
             if options.heartbeats:
                 nursery.start_soon(publish_health, device)
                 nursery.start_soon(HeartbeatWriter(device).run)
@@ -339,6 +342,15 @@ async def _run(
                 program.emit_ready()
             await body(program)
             nursery.cancel_scope.cancel()
+
+
+async def _keep_time(program: Program) -> None:
+    # A register first measures its downtime. A step before that could pass for one, and close a fiscal register.
+    await program.ready.wait()
+    device = program.device
+    if device.night is None:  # A register has its own warning.
+        device.alerts.add_source(device.timekeeper.alerts)
+    await device.timekeeper.run(program.network.share_clock, lambda text: program.emit("note", text, text=text))
 
 
 async def _serve_requests(device: Device, output: Output) -> None:

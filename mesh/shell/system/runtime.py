@@ -94,6 +94,8 @@ class Runtime:
     """Must be thread-safe."""
     since_start: Callable[[], tuple[str, int]] = _since_boot
     """The boot id and the uptime in milliseconds. This clock is system-wide, cannot be set and runs during suspend."""
+    root: Path = Path("/")
+    """The prefix of the system files that describe the clock, and of the socket that sets it."""
     vfs: str | None = None
     """The name of the SQLite VFS, or None for the default."""
     free_bytes: Callable[[Path], int] = _free_bytes

@@ -21,6 +21,8 @@ CASES = {
     "peers are some minutes off": (ClockEvidence(NOW, [9 * MINUTE] * 3), None),
     "behind two peers": (ClockEvidence(NOW, [HOUR, HOUR + MINUTE]), ClockFault.PEERS_DISAGREE),
     "ahead of most peers": (ClockEvidence(NOW, [0, -DAY, -DAY, -DAY]), ClockFault.PEERS_DISAGREE),
+    "as slow as its peers": (ClockEvidence(NOW, [0, DAY], source_offset_ms=DAY), ClockFault.SOURCE_DISAGREES),
+    "agrees with the office against slow peers": (ClockEvidence(NOW, [-DAY] * 3, source_offset_ms=MINUTE), None),
     "before the price list": (ClockEvidence(NOW, published_ms=NOW + 3 * HOUR), ClockFault.BEFORE_PRICE_LIST),
     "behind the office and its only peer": (ClockEvidence(NOW, [DAY], NOW + DAY), ClockFault.BEFORE_PRICE_LIST),
     "the office is some minutes ahead": (ClockEvidence(NOW, published_ms=NOW + 20 * MINUTE), None),
