@@ -6,9 +6,10 @@ import pytest
 
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
-from tests.support.processes.commands import STAFF
+from tests.support.processes.commands import STAFF, TAPMESH
 from tests.support.processes.deployment import Reader, create_office, enrol, peer_option, publish_list
 from tests.support.processes.nodes import until_note
+from tests.support.processes.programs import Program
 
 SLOW_READER = "tests.support.devices.clocks:slow_reader"
 
@@ -52,3 +53,13 @@ def test_cashier_sets_the_clock_on_the_page_with_a_supervisors_approval(tmp_path
         staff.reads("not a supervisor's PIN")
         enter("Supervisor's PIN: Set the clock to 2027-07-04 21:30", "8264", "Approve")
         staff.reads("This register's clock shows 2027-07-04 21:30.")
+
+
+@pytest.mark.full
+def test_slow_board_takes_the_time_from_the_running_office(tmp_path):
+    office = create_office(tmp_path / "event")
+    with ExitStack() as stack:
+        bar = Reader(enrol(office, "Bar", "reader"), stack).start(nfc=False, command=SLOW_READER)
+        options = ("--venue", office, "--port=0", "--join-port=0", "--interface=127.0.0.1", "--no-mdns", "--json")
+        stack.enter_context(Program(TAPMESH, "office", *options, peer_option(bar)))
+        until_note(bar, "set this machine's clock to")

@@ -46,7 +46,8 @@ class JoinStream:
 
     @property
     def carries_clock(self) -> bool:
-        return self._stream.selected_alpn_protocol() == CLOCK_PROTOCOL
+        protocol: str | None = self._stream.selected_alpn_protocol()
+        return protocol == CLOCK_PROTOCOL
 
     @property
     def certificate(self) -> bytes:
