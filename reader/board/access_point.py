@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import re
-import sysconfig
 from collections.abc import Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from mesh.courier.payments.poster import render_poster
 from mesh.shell.service.program import ACCESS_POINT
 from mesh.translations import LANGUAGES, load_catalogue
-from reader.board.machine import BoardError, Machine
+from reader.board import radios
+from reader.board.machine import BoardError, Machine, deploy_file
 
 PHONES: Final = f"{ACCESS_POINT[0]}:{ACCESS_POINT[1]}"
 PACKAGES: Final = {
@@ -23,18 +22,21 @@ PACKAGES: Final = {
     "procps": "sysctl",
 }
 POSTER: Final = "/etc/tapmesh/courier-poster.html"
-_PART: Final = "access-point"
+RESERVATION: Final = radios.Reservation("couriers0", "access-point", "the access point", "--wifi-interface")
 _UNIT: Final = "tapmesh-access-point.service"
 _DNSMASQ: Final = "/etc/tapmesh/dnsmasq.conf"
-_UNMANAGED: Final = "/etc/NetworkManager/conf.d/tapmesh-access-point.conf"
-_TEMPLATE_RADIO: Final = "wlan0"
+_LOCKS_PHONES_OUT: Final = re.compile(r"^ieee80211w=1\n", re.MULTILINE)
+"""Optional protection of management frames is reported to keep phones off a Raspberry Pi's radio."""
 _HOSTAPD_DROP_IN: Final = """\
 # Written by 'tapmesh board setup'. A Raspberry Pi blocks its radio until a country is set, which hostapd does.
 [Unit]
 After=NetworkManager.service systemd-rfkill.service
+StartLimitIntervalSec=0
 
 [Service]
 ExecStartPre=-rfkill unblock wlan
+Restart=always
+RestartSec=5
 """
 
 
@@ -44,23 +46,15 @@ class WifiOptions:
 
     name: str | None = None
     password: str | None = None
-    country: str | None = None
     channel: int | None = None
     radio: str | None = None
-    may_disconnect: bool = False
 
     def hostapd_values(self) -> dict[str, str]:
         """Return the given options as hostapd's keys, or raise :class:`BoardError`."""
         if self.name is not None and not (1 <= len(self.name.encode(errors="replace")) <= 32 and _is_plain(self.name)):
             raise BoardError("--wifi-name must have 1 to 32 bytes, and no space at either end. Nothing was changed")
-        if self.password is not None and not (re.fullmatch(r"[ -~]{8,63}", self.password) and _is_plain(self.password)):
-            raise BoardError(
-                "--wifi-password must have 8 to 63 ASCII characters, and no space at either end. Nothing was changed"
-            )
-        if self.country is not None and not re.fullmatch(r"[A-Za-z]{2}", self.country):
-            raise BoardError("--wifi-country must be a code of two letters, such as DE or GB. Nothing was changed")
-        country = self.country and self.country.upper().replace("UK", "GB")
-        values = {"ssid": self.name, "wpa_passphrase": self.password, "country_code": country, "channel": self.channel}
+        password = None if self.password is None else radios.check_password("--wifi-password", self.password)
+        values = {"ssid": self.name, "wpa_passphrase": password, "channel": self.channel}
         return {key: str(value) for key, value in values.items() if value is not None}
 
 
@@ -72,118 +66,129 @@ class AccessPoint:
     hostapd: str
 
 
-def plan_access_point(machine: Machine, options: WifiOptions) -> AccessPoint:
+def find_radio(machine: Machine) -> str | None:
+    """Return the present name of the access point's radio, or None if there is none or it is unplugged."""
+    if RESERVATION.is_made(machine):
+        return RESERVATION.find(machine)
+    return name if (name := _configured_name(machine)) in radios.radios(machine) else None
+
+
+def saved_country(machine: Machine) -> str | None:
+    match = re.search(r"^country_code=(\w+)", _saved_hostapd(machine), re.MULTILINE)
+    return None if match is None else match[1]
+
+
+def plan_access_point(
+    machine: Machine,
+    options: WifiOptions,
+    country: str | None,
+    *,
+    taken: set[str | None],
+    may_replace: bool,
+    may_disconnect: bool,
+) -> AccessPoint:
     """Check the options against the machine, without changing it. Omitted options keep their earlier values."""
-    values, current = options.hostapd_values(), _current_radio(machine)
-    if current is not None and options.radio not in {None, current}:
-        raise BoardError(
-            f"the access point already uses {current}: remove it with --no-access-point first. Nothing was changed"
-        )
-    radio = _choose_radio(machine, options.radio or current)
-    existing = machine.read(_hostapd_file(radio))
-    if not existing and not (options.password and options.country):
+    values = options.hostapd_values() | ({} if country is None else {"country_code": country})
+    radio = RESERVATION.choose(
+        machine,
+        options.radio,
+        current=find_radio(machine),
+        taken=taken,
+        may_replace=may_replace or _configured_name(machine) is None,
+        may_disconnect=may_disconnect,
+    )
+    existing = _saved_hostapd(machine) or machine.read(_hostapd_file(radio))
+    if not existing and not (options.password and country):
         raise BoardError(
             "the access point needs --wifi-password, the same on every board, and --wifi-country, such as DE. "
             "Nothing was changed"
         )
-    if current is None and _is_up(machine, radio) and not options.may_disconnect:
-        others = [name for name in _interfaces(machine) if name != radio and _is_up(machine, name)]
-        loss = "end its Wi-Fi connection" if others else "take away its only network link, so it could not sync"
-        raise BoardError(
-            f"this board is connected through {radio}, and the access point would {loss}. Use a cable or a second "
-            "Wi-Fi adapter for the bars' network. To give the connection up, add --disconnect-wifi. Nothing was changed"
-        )
-    return AccessPoint(radio, _set_values(existing or _template("wlan0.conf", radio), values))
+    return AccessPoint(radio, _set_values(existing or deploy_file("access-point", "wlan0.conf"), values))
 
 
 def install(machine: Machine, access_point: AccessPoint, language: str) -> list[str]:
     """Write the configuration and the poster, and start the access point. Return its units."""
-    radio = access_point.radio
-    files = {
-        _DNSMASQ: machine.read(_DNSMASQ) or _template("dnsmasq.conf", radio),
-        _hostapd_file(radio): access_point.hostapd,
-        f"/etc/systemd/system/{_UNIT}": _template(_UNIT, radio),
-        _drop_in_file(radio): _HOSTAPD_DROP_IN,
-        _UNMANAGED: f"[keyfile]\nunmanaged-devices+=interface-name:{radio}\n",
-    }
-    for path, text in files.items():
-        if machine.read(path) != text:
-            machine.request_restart(_PART)
-            machine.write(path, text, private=path == _hostapd_file(radio))
     language = language if language in LANGUAGES else "en"
     machine.write(POSTER, render_poster(access_point.hostapd, load_catalogue(language), language), private=True)
-    with machine.pending_restart(_PART) as has_changed:
-        if has_changed:
-            machine.systemctl("daemon-reload")
-            # NetworkManager would block the radio again at each boot if it remembered Wi-Fi as off.
-            _nmcli(machine, "general reload conf", f"device set {radio} managed no", "radio wifi on")
-        for unit in units(machine):
-            machine.start(unit, anew=has_changed)
+    _configure(machine, access_point.hostapd, RESERVATION.name)
+    RESERVATION.make(machine, access_point.radio)
+    _start(machine)
     return units(machine)
+
+
+def repair(machine: Machine) -> None:
+    """Rewrite what an earlier version has set up. A radio that is unplugged keeps its name."""
+    name, radio = _configured_name(machine), find_radio(machine)
+    if name is None or not (hostapd := _saved_hostapd(machine)):
+        return
+    _configure(machine, hostapd, name if radio is None else RESERVATION.name)
+    if radio is None:
+        machine.systemctl("reenable", _UNIT)
+    else:
+        RESERVATION.make(machine, radio)
+        _start(machine)
 
 
 def uninstall(machine: Machine) -> None:
     """Stop the access point and return the radio to NetworkManager. The name and password are kept."""
-    if (radio := _current_radio(machine)) is None:
+    if (name := _configured_name(machine)) is None:
         return
     machine.disable(units(machine)[::-1])
-    machine.run("ip", "address", "delete", f"{ACCESS_POINT[0]}/24", "dev", radio)
-    for path in (_UNMANAGED, POSTER, _drop_in_file(radio), f"/etc/systemd/system/{_UNIT}"):
+    machine.run("ip", "address", "delete", f"{ACCESS_POINT[0]}/24", "dev", name)
+    for path in (POSTER, _drop_in_file(name), f"/etc/systemd/system/{_UNIT}"):
         machine.remove(path)
     machine.systemctl("daemon-reload")
-    _nmcli(machine, "general reload conf", f"device set {radio} managed yes")
+    RESERVATION.cancel(machine, find_radio(machine))
     machine.remove(_DNSMASQ)  # Last, because it names the radio.
 
 
 def units(machine: Machine) -> list[str]:
     """Return the access point's units in the order in which to start them; none if there is no access point."""
-    radio = _current_radio(machine)
-    return [] if radio is None else [f"hostapd@{radio}.service", _UNIT]
+    name = _configured_name(machine)
+    return [] if name is None else [f"hostapd@{name}.service", _UNIT]
 
 
-def _choose_radio(machine: Machine, wanted: str | None) -> str:
-    """Prefer a radio that is not connected."""
-    radios = [name for name in _interfaces(machine) if machine.path(f"/sys/class/net/{name}/phy80211").exists()]
-    if not radios or wanted not in {None, *radios}:
-        found = f"no Wi-Fi adapter {wanted} (found: {', '.join(radios)})" if radios else "no Wi-Fi adapter"
-        raise BoardError(
-            f"this board has {found}: plug one in for the access point, or add --no-access-point. Nothing was changed"
-        )
-    return wanted or min(radios, key=lambda name: _is_up(machine, name))
+def _configure(machine: Machine, hostapd: str, name: str) -> None:
+    """Write the files for the interface `name`, and remove those for its earlier name."""
+    part, earlier = RESERVATION.part, _configured_name(machine)
+    hostapd = _LOCKS_PHONES_OUT.sub("", _set_values(hostapd, {"interface": name}))
+    machine.write_for(part, _hostapd_file(name), hostapd, private=True)
+    if earlier is not None and earlier != name:
+        machine.disable(units(machine)[::-1])
+        machine.remove(_drop_in_file(earlier))
+        machine.remove(_hostapd_file(earlier))
+        machine.say(f"The access point's settings have moved to {_hostapd_file(name)}.")
+    dnsmasq = machine.read(_DNSMASQ) or deploy_file("access-point", "dnsmasq.conf")
+    machine.write_for(part, _DNSMASQ, _set_values(dnsmasq, {"interface": name}))
+    machine.write_for(part, f"/etc/systemd/system/{_UNIT}", deploy_file("access-point", _UNIT).replace("wlan0", name))
+    machine.write_for(part, _drop_in_file(name), _HOSTAPD_DROP_IN)
 
 
-def _interfaces(machine: Machine) -> list[str]:
-    return sorted(path.name for path in machine.path("/sys/class/net").glob("*"))
+def _start(machine: Machine) -> None:
+    with machine.pending_restart(RESERVATION.part) as has_changed:
+        if has_changed:
+            machine.systemctl("daemon-reload")
+        for unit in units(machine):
+            machine.start(unit, anew=has_changed)
 
 
-def _is_up(machine: Machine, interface: str) -> bool:
-    return machine.read(f"/sys/class/net/{interface}/operstate").strip() == "up"
-
-
-def _current_radio(machine: Machine) -> str | None:
+def _configured_name(machine: Machine) -> str | None:
     match = re.search(r"^interface=(\S+)", machine.read(_DNSMASQ), re.MULTILINE)
     return None if match is None else match[1]
 
 
+def _saved_hostapd(machine: Machine) -> str:
+    name = _configured_name(machine) or RESERVATION.name
+    return machine.read(_hostapd_file(name)) or machine.read(_hostapd_file(RESERVATION.name))
+
+
 def _set_values(text: str, values: Mapping[str, str]) -> str:
-    """Set keys of a hostapd.conf, and keep all its other lines."""
+    """Set keys of a configuration file, and keep all its other lines."""
     lines = text.splitlines()
     keys = [line.partition("=")[0] for line in lines]
     changed = [f"{key}={values[key]}" if key in values else line for key, line in zip(keys, lines, strict=True)]
     added = [f"{key}={value}" for key, value in values.items() if key not in keys]
     return "".join(f"{line}\n" for line in (*changed, *added))
-
-
-def _nmcli(machine: Machine, *commands: str) -> None:
-    if machine.has_program("nmcli"):
-        for command in commands:
-            machine.run("nmcli", *command.split())  # Fails harmlessly if NetworkManager is not running.
-
-
-def _template(name: str, radio: str) -> str:
-    installed = Path(sysconfig.get_path("data"), "share", "tapmesh", "access-point")
-    source = Path(__file__).parents[2] / "deploy" / "access-point"
-    return ((source if source.is_dir() else installed) / name).read_text("utf-8").replace(_TEMPLATE_RADIO, radio)
 
 
 def _hostapd_file(radio: str) -> str:

@@ -14,7 +14,10 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.service.program import EndpointType
 from mesh.translations import LANGUAGES
 from reader.board.access_point import WifiOptions
+from reader.board.links import Profile
 from reader.board.machine import Machine
+from reader.board.mesh_radio import MeshOptions
+from reader.board.wifi import WifiRequest
 from reader.cli import CardTerminalType
 from reader.register.printer import Printer
 
@@ -66,10 +69,20 @@ def _setting(flag: str, metavar: str, text: str) -> Callable[[_Command], _Comman
 @click.option("--access-point/--no-access-point", default=None, help="Open a Wi-Fi network for couriers' phones.")
 @click.option("--wifi-name", metavar="NAME", help="Its name, the same on every board [default: Bars].")
 @click.option("--wifi-password", metavar="PASSWORD", help="Its password, the same on every board.")
-@click.option("--wifi-country", metavar="CODE", help="The country that the event is in, such as DE.")
 @click.option("--wifi-channel", type=click.IntRange(1, 13), help="Alternate 1, 6 and 11 between bars [default: 1].")
 @click.option("--wifi-interface", metavar="NAME", help="Its radio [default: one that is not connected].")
-@click.option("--disconnect-wifi", is_flag=True, help="Let the access point take a radio that is connected.")
+@click.option("--mesh-radio/--no-mesh-radio", default=None, help="Link boards directly, with a radio in 802.11s mode.")
+@click.option("--mesh-password", metavar="PASSWORD", help="Its password, the same on every board.")
+@click.option("--mesh-channel", type=click.IntRange(1, 11), help="Its channel, the same on every board [default: 11].")
+@click.option("--mesh-interface", metavar="NAME", help="Its radio [default: one that has the mode and is free].")
+@click.option("--wifi-country", metavar="CODE", help="The country that the event is in, such as DE.")
+@click.option("--disconnect-wifi", is_flag=True, help="Let the access point or the mesh take a connected radio.")
+@click.option(
+    "--network-settings",
+    type=click.Choice([profile.value for profile in Profile]),
+    help="NetworkManager: 'laptop' keeps links up without DHCP; 'board' also retries Wi-Fi for ever, without power "
+    "saving [default: by the kind of machine].",
+)
 @click.pass_obj
 def setup(machine: Machine, /, code: tuple[str, ...], at: Endpoint | None, nfc: str | None, **options: Any) -> None:
     """Enrol this board with a join code, and start its programs now and at every boot.
@@ -82,6 +95,7 @@ def setup(machine: Machine, /, code: tuple[str, ...], at: Endpoint | None, nfc: 
       sudo tapmesh board setup 6APD5-JFDCC-90NR6-D7GJ1-358BN --kiosk
       sudo tapmesh board setup --printer /dev/usb/lp0 --card-terminal 'by hand'
       sudo tapmesh board setup --access-point --wifi-password 'long secret' --wifi-country DE
+      sudo tapmesh board setup --mesh-radio --mesh-password 'another secret' --wifi-country DE
     """
     from reader.board.setup import SetupRequest, set_up  # noqa: PLC0415 - keeps --help fast
 
@@ -89,13 +103,20 @@ def setup(machine: Machine, /, code: tuple[str, ...], at: Endpoint | None, nfc: 
     changes = {key: None if options[key] == _NONE else options[key] for key in keys if options[key] is not None}
     if nfc not in {None, _AUTO}:
         changes["device"] = nfc
-    wifi_keys = ("wifi_name", "wifi_password", "wifi_country", "wifi_channel", "wifi_interface", "disconnect_wifi")
-    wifi = WifiOptions(*(options[key] for key in wifi_keys))
+    wifi = WifiRequest(
+        options["access_point"],
+        WifiOptions(options["wifi_name"], options["wifi_password"], options["wifi_channel"], options["wifi_interface"]),
+        options["mesh_radio"],
+        MeshOptions(options["mesh_password"], options["mesh_channel"], options["mesh_interface"]),
+        options["wifi_country"],
+        options["disconnect_wifi"],
+    )
+    profile = Profile(options["network_settings"]) if options["network_settings"] else None
     with exit_on_error():
         if (printer := changes.get("printer")) is not None:
             Printer(printer)  # Checks the address.
         parsed = parse_code(" ".join(code)) if code else None
-        request = SetupRequest(parsed, at, changes, nfc == _AUTO, options["kiosk"], options["access_point"], wifi)
+        request = SetupRequest(parsed, at, changes, nfc == _AUTO, options["kiosk"], wifi, profile)
         is_ready = set_up(machine, request)
     if not is_ready:
         raise click.exceptions.Exit(EXIT_LOCAL)
@@ -120,3 +141,20 @@ def retire(machine: Machine, *, with_ledger: bool, force: bool) -> None:
 
     with exit_on_error():
         retire_board(machine, with_ledger=with_ledger, force=force)
+
+
+@board.command()
+@click.pass_obj
+def repair(machine: Machine) -> None:
+    """Update the network and clock settings of a board that an earlier version has set up.
+
+    The installer runs this after each upgrade. It needs no network, and the board keeps selling.
+
+    \b
+    Examples:
+      sudo tapmesh board repair
+    """
+    from reader.board.repair import repair as repair_board  # noqa: PLC0415 - keeps --help fast
+
+    with exit_on_error():
+        repair_board(machine)

@@ -21,7 +21,6 @@ from reader.board.machine import Machine
 from reader.board.plan import CLOCK_UNIT
 from reader.orders.local_time import format_local_time
 
-_PORTABLE: Final = frozenset({"laptop", "convertible", "tablet"})
 _UNSET_ZONES: Final = frozenset({"UTC", "Etc/UTC"})
 """The default of servers and containers, which says nothing about the event's location."""
 
@@ -64,7 +63,7 @@ def repair(machine: Machine, device: BoardDevice) -> None:
 
 
 def _keeps_own_clock(machine: Machine, device: BoardDevice) -> bool:
-    if machine.run("hostnamectl", "chassis").stdout.strip() in _PORTABLE:
+    if machine.is_laptop():
         return True
     is_pc = not machine.path(clock.DEVICE_TREE).exists()
     return is_pc and Role.SETTLEMENT in read_device_certificates(device.directory)[1].roles

@@ -8,6 +8,7 @@ import pwd
 import shutil
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -24,10 +25,18 @@ SERVICE_USER: Final = "tapmesh"
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _JOURNAL_LINES: Final = 8
 _STATUS_S_MAX: Final = 10.0
+_PORTABLE_CHASSIS: Final = frozenset({"laptop", "convertible", "tablet"})
 
 
 class BoardError(LocalError):
     """The board cannot be set up or retired as requested."""
+
+
+def deploy_file(directory: str, name: str) -> str:
+    """Return the text of a file in deploy/, from the source tree or from the installed package."""
+    source = Path(__file__).parents[2] / "deploy" / directory
+    installed = Path(sysconfig.get_path("data"), "share", "tapmesh", directory)
+    return ((source if source.is_dir() else installed) / name).read_text("utf-8")
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +107,14 @@ class Machine:
         return subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment, check=False
         )
+
+    def run_optional(self, *command: str) -> str:
+        """Return the output of a program that the machine may lack, or whose daemon may not run."""
+        return self.run(*command).stdout if self.has_program(command[0]) else ""
+
+    def is_laptop(self) -> bool:
+        """Return True for a portable computer, which is probably somebody's own."""
+        return self.run_optional("hostnamectl", "chassis").strip() in _PORTABLE_CHASSIS
 
     def missing_packages(self, needed: Mapping[str, str]) -> list[str]:
         """Return the Debian packages that are not installed. `needed` maps each to one of its programs."""
@@ -180,6 +197,12 @@ class Machine:
 
     def request_restart(self, part: str) -> None:
         self.write(f"/run/tapmesh-board/restart-{part}", "")
+
+    def write_for(self, part: str, absolute: str, text: str, *, private: bool = False) -> None:
+        """Write a file that `part` reads when it starts, and request its restart if the text is new."""
+        if self.read(absolute) != text:
+            self.request_restart(part)
+            self.write(absolute, text, private=private)
 
     @contextmanager
     def pending_restart(self, part: str) -> Iterator[bool]:

@@ -16,7 +16,7 @@ from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.system.files import rename_into_place, sync_directory
 from mesh.shell.system.lock import is_locked
 from mesh.translations import LANGUAGES
-from reader.board import access_point, kiosk, plan
+from reader.board import access_point, kiosk, links, mesh_radio, plan
 from reader.board.device import BOARD_SETTINGS, MACHINE_SETTINGS, STATE, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
 from reader.board.unsettled import Findings, examine, is_backend
@@ -45,7 +45,8 @@ def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) 
             findings = _require_settled(device, with_ledger=with_ledger, force=force)
         # An access point that the owner configured by hand keeps running, because 'board setup' would not restart it.
         wifi = access_point.units(machine) if kept.get("phones") == access_point.PHONES else []
-        machine.disable([*wifi, *device.units.all()][::-1])
+        machine.disable([mesh_radio.UNIT, *wifi, *device.units.all()][::-1])
+        links.restore_laptop(machine)
         machine.write(BOARD_SETTINGS, plan.render_settings(kept))
         target = _move_aside(device)
     for note in findings.notes:

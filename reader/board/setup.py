@@ -19,11 +19,11 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.interfaces import own_addresses
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.notice_text import roles_text
-from reader.board import access_point, kiosk, nfc, plan
-from reader.board.access_point import AccessPoint, WifiOptions
+from reader.board import access_point, clock, kiosk, links, mesh_radio, nfc, plan
 from reader.board.device import BOARD_SETTINGS, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
 from reader.board.plan import Changes, Settings
+from reader.board.wifi import WifiPlan, WifiRequest, apply_wifi, plan_wifi
 from reader.chips.radio import NO_DEVICE
 from reader.screen.loopback import KEY_FILE, LOOPBACK
 from reader.screen.page_server import LAUNCH_FILE
@@ -48,8 +48,8 @@ class SetupRequest:
     detects_nfc: bool = False
     """True to look for an NFC reader even if one is configured."""
     kiosk: bool | None = None
-    access_point: bool | None = None
-    wifi: WifiOptions = field(default_factory=WifiOptions)
+    wifi: WifiRequest = field(default_factory=WifiRequest)
+    network_settings: links.Profile | None = None
 
 
 def set_up(machine: Machine, request: SetupRequest) -> bool:
@@ -63,8 +63,8 @@ class _Setup:
     def __init__(self, machine: Machine, device: BoardDevice, request: SetupRequest) -> None:
         self._machine, self._device, self._request = machine, device, request
         self._changes = dict(request.changes)
-        if request.access_point is not None:
-            self._changes["phones"] = access_point.PHONES if request.access_point else None
+        if request.wifi.access_point is not None:
+            self._changes["phones"] = access_point.PHONES if request.wifi.access_point else None
         saved = device.saved_settings()
         if not device.exists:  # Somebody may have removed the last event's device without retiring it.
             saved = plan.hardware_settings(saved, {}, frozenset())
@@ -82,7 +82,8 @@ class _Setup:
         if not units:
             raise BoardError(f"{certificate.name} is enrolled only as a manager, so it has no program to run")
         self._write_settings(certificate.roles, units[-1])
-        self._start_access_point(wifi)
+        clock.set_up(self._machine, self._device)
+        self._start_network(wifi)
         if self._start_program(units):
             self._start_fiscal_agent(certificate.roles)
         self._machine.say("\nChecking the device with 'tapmesh doctor':")
@@ -103,7 +104,7 @@ class _Setup:
 
     # -- Checks that need no code ----------------------------------------------------------------------------------
 
-    def _check(self) -> AccessPoint | None:
+    def _check(self) -> WifiPlan:
         machine, device, request = self._machine, self._device, self._request
         if request.code is None and not device.is_enrolled:
             state = "has not finished joining" if device.exists else "is not enrolled"
@@ -113,10 +114,11 @@ class _Setup:
         if request.detects_nfc:
             self._require_effective({"device": None})
         has_access_point = self._saved.get("phones") == access_point.PHONES
-        if request.wifi != WifiOptions() and not has_access_point:
-            raise BoardError("the Wi-Fi options need --access-point. Nothing was changed")
+        has_mesh = mesh_radio.is_chosen(machine) if request.wifi.mesh_radio is None else request.wifi.mesh_radio
         missing = kiosk.missing_packages(machine) if self._has_kiosk else []
-        missing += machine.missing_packages(access_point.PACKAGES) if has_access_point else []
+        missing += machine.missing_packages(
+            (access_point.PACKAGES if has_access_point else {}) | (mesh_radio.PACKAGES if has_mesh else {})
+        )
         if missing:
             raise BoardError(
                 f"Debian packages are missing. Run 'sudo apt-get install {' '.join(missing)}', then repeat this "
@@ -126,10 +128,15 @@ class _Setup:
             kiosk.require_free_screen(machine)
         if (interface := self._changes.get("interface")) and not own_addresses([interface]):
             raise BoardError(f"no network interface of this board has the address {interface}. Nothing was changed")
+        if has_mesh and "interface" in self._settings:
+            raise BoardError(
+                "the setting 'interface' would keep this device off the mesh: remove it with --interface none, or add "
+                "--no-mesh-radio. Nothing was changed"
+            )
         path = self._changes.get("device")
         if path and path != device.effective_settings(device.saved_settings()).get("device"):
             nfc.check_path(machine, path)
-        return access_point.plan_access_point(machine, request.wifi) if has_access_point else None
+        return plan_wifi(machine, request.wifi, has_access_point=has_access_point, has_mesh=has_mesh)
 
     def _require_effective(self, changes: Changes) -> None:
         for path, own in self._device.own_settings().items():
@@ -197,12 +204,10 @@ class _Setup:
         state = self._machine.unit_state(unit)
         return state.is_running and state.invocation == self._started[unit]
 
-    def _start_access_point(self, wifi: AccessPoint | None) -> None:
-        if wifi is not None:
-            for unit in access_point.install(self._machine, wifi, _text(self._settings, "texts") or "en"):
-                self._watch(unit)
-        elif self._request.access_point is False:
-            access_point.uninstall(self._machine)
+    def _start_network(self, wifi: WifiPlan) -> None:
+        links.install(self._machine, self._request.network_settings)
+        for unit in apply_wifi(self._machine, self._request.wifi, wifi, _text(self._settings, "texts") or "en"):
+            self._watch(unit)
 
     def _start_program(self, units: list[str]) -> bool:
         """Return True once the program answers on its status socket."""

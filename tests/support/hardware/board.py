@@ -1,9 +1,12 @@
 """A board in a temporary directory, with a model of systemctl. The acceptance test uses the real systemd."""
 
+import json
+import shutil
 import subprocess
 import tomllib
 from collections import Counter
 from contextlib import contextmanager, nullcontext
+from itertools import count
 from queue import SimpleQueue
 from threading import Thread
 
@@ -19,6 +22,13 @@ from tests.support.devices.joining import LOOPBACK, OpenOffice, RecordedOutput, 
 
 READER = "tapmesh-reader@device.service"
 ORDERS = "tapmesh-reader@device.socket"
+_RADIO_INFO = """\
+\tSupported interface modes:
+\t\t * managed
+\t\t * AP
+{}\tSupported TX frame types:
+\t\t * mesh point: 0x00 0x10 0x20
+"""
 
 
 class PowerCut(BaseException):
@@ -26,7 +36,10 @@ class PowerCut(BaseException):
 
 
 class FakeBoard(Machine):
-    """`before` is called with each external command. Units in `broken` fail as soon as they start."""
+    """`before` is called with each external command. Units in `broken` fail as soon as they start.
+
+    `outputs` has the output of further commands, by their text.
+    """
 
     def __init__(self, root):
         self.lines = []
@@ -36,6 +49,7 @@ class FakeBoard(Machine):
         self.programs, self.enabled, self.running, self.broken = set(), set(), set(), set()
         self.starts, self.commands, self.is_healthy = Counter(), [], True
         self.before = lambda command: None
+        self.outputs = {}
 
     def tapmesh(self, *arguments, code=0):
         """Run `tapmesh board`, and return all its output."""
@@ -53,15 +67,36 @@ class FakeBoard(Machine):
         paths = (path for top in ("etc", "var") for path in (self.root / top).rglob("*"))
         return {path: path.read_bytes() for path in paths if path.is_file()}
 
-    def add_interface(self, name, *, is_up, is_radio=False):
+    def add_interface(self, name, *, is_up, is_radio=False, has_mesh_mode=False):
         self.write(f"/sys/class/net/{name}/operstate", "up\n" if is_up else "down\n")
         if is_radio:
-            self.path(f"/sys/class/net/{name}/phy80211").mkdir(exist_ok=True)
+            number = sum(command.startswith("iw phy") for command in self.outputs)
+            self.write(f"/sys/class/net/{name}/phy80211/name", f"phy{number}\n")
+            self.write(f"/sys/class/net/{name}/phy80211/macaddress", f"02:00:00:00:{number:02}:00")
+            mode = "\t\t * mesh point\n" if has_mesh_mode else ""
+            self.outputs[f"iw phy phy{number} info"] = _RADIO_INFO.format(mode)
+
+    def remove_interface(self, name):
+        shutil.rmtree(self.path(f"/sys/class/net/{name}"))
+
+    def interfaces(self):
+        return {path.name for path in self.path("/sys/class/net").iterdir()}
 
     def run(self, *command):
         self.before(command)
         self.commands.append(" ".join(command))
-        output = self._systemctl(command[1], command[-1]) if command[0] == "systemctl" else ""
+        match command:
+            case ("systemctl", verb, *_):
+                output = self._systemctl(verb, command[-1])
+            case ("ip", "-json", "link", "show", "dev", name):
+                permanent = self.read(f"/sys/class/net/{name}/phy80211/macaddress")
+                output = json.dumps([{"address": "06:aa:aa:aa:aa:aa", "permaddr": permanent}])
+            case ("ip", "link", "set", "dev", old, "name", new):
+                free = next(name for number in count() if (name := f"wlan{number}") not in self.interfaces())
+                self.path(f"/sys/class/net/{old}").rename(self.path(f"/sys/class/net/{new.replace('wlan%d', free)}"))
+                output = ""
+            case _:
+                output = self.outputs.get(" ".join(command))
         return subprocess.CompletedProcess(command, 0, output or "", "")
 
     def _systemctl(self, verb, unit):

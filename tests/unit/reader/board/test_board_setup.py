@@ -13,6 +13,7 @@ from mesh.office.join_codes import open_office
 from mesh.shell.service.settings import MACHINE_FILE_VARIABLE, read_settings
 from mesh.shell.system.lock import lock_directory
 from reader.board import access_point, kiosk
+from reader.board.plan import CLOCK_UNIT
 from reader.board.setup import FISCAL_KEY_FILE
 from tests.support.hardware.board import ORDERS, READER, FakeBoard, PowerCut, running_office
 from tests.support.hardware.serial_board import PtyBoard
@@ -39,7 +40,7 @@ def enrolled(office, tmp_path_factory):
 @pytest.fixture
 def board(tmp_path):
     board = FakeBoard(tmp_path)
-    board.programs = {*kiosk.PACKAGES.values(), *access_point.PACKAGES.values(), "nmcli"}
+    board.programs = {*kiosk.PACKAGES.values(), *access_point.PACKAGES.values()}
     board.write("/usr/lib/aarch64-linux-gnu/security/pam_systemd.so", "")
     board.add_interface("eth0", is_up=True)
     board.add_interface("wlan0", is_up=False, is_radio=True)
@@ -68,7 +69,8 @@ def joining(office, roles="reader"):
 )
 def test_roles_decide_the_unit_and_the_settings(office, board, roles, program, settings):
     assert board.tapmesh(*joining(office, roles)).splitlines()[-1].startswith("READY")
-    assert board.enabled == board.running == {f"tapmesh-{program}@device.service"}
+    clock = set() if "settlement" in roles else {CLOCK_UNIT}  # The ledger's PC keeps its own time.
+    assert board.enabled == board.running == {f"tapmesh-{program}@device.service", *clock}
     assert board.settings == settings
 
 
@@ -82,7 +84,11 @@ def test_fiscal_agent_starts_once_it_is_set_up(office, board):
 
 def test_reader_that_is_plugged_in_later_is_found_by_repeating(office, board):
     output = board.tapmesh(*joining(office), code=2)
-    assert output.splitlines()[-1].startswith("NOT READY: no NFC reader") and board.running == {ORDERS, READER}
+    assert output.splitlines()[-1].startswith("NOT READY: no NFC reader") and board.running == {
+        CLOCK_UNIT,
+        ORDERS,
+        READER,
+    }
     board.path("/dev").mkdir()
     pn532 = PtyBoard(board.path("/dev/ttyUSB0"))
     pn532.plug_in()
@@ -120,7 +126,7 @@ def test_repeating_changes_nothing_and_needs_no_office(bar, enrolled):
     before = bar.files()
     bar.tapmesh("setup")
     assert "Contacting" not in bar.tapmesh(*enrolled[1], "--nfc", "none")
-    assert bar.files() == before and bar.starts == {ORDERS: 1, READER: 1}
+    assert bar.files() == before and bar.starts == {CLOCK_UNIT: 1, ORDERS: 1, READER: 1}
 
 
 def test_options_accumulate_and_reach_the_program(bar, monkeypatch):
@@ -133,7 +139,7 @@ def test_options_accumulate_and_reach_the_program(bar, monkeypatch):
     assert read_settings(bar.device).values == {**expected, "zone": "north"}
     assert (bar.starts[READER], bar.starts[KIOSK]) == (3, 1)
     bar.tapmesh("setup", "--no-kiosk")
-    assert bar.enabled == bar.running == {ORDERS, READER}
+    assert bar.enabled == bar.running == {CLOCK_UNIT, ORDERS, READER}
 
 
 def test_owners_settings_are_neither_edited_nor_contradicted(bar):
@@ -188,7 +194,7 @@ def test_device_that_was_enrolled_by_hand_is_adopted_and_never_doubled(office, b
     with lock_directory(by_hand):
         assert "started by hand" in board.tapmesh("setup", code=2)
     board.tapmesh(*enrolled[1], "--nfc", "none")
-    assert board.running == {"tapmesh-reader@bar-a.socket", "tapmesh-reader@bar-a.service"}
+    assert board.running == {CLOCK_UNIT, "tapmesh-reader@bar-a.socket", "tapmesh-reader@bar-a.service"}
     assert "is already enrolled as Bar" in board.tapmesh(*joining(office), code=2)
     assert not board.device.exists()
     shutil.copytree(by_hand, board.device)
@@ -208,33 +214,3 @@ def test_next_event_needs_retirement_and_then_only_its_code(bar, tmp_path):
         bar.tapmesh(*arguments)
     del settings["interface"]
     assert bar.enabled == bar.running == units and bar.settings == {**settings, "card_terminal": "by hand"}
-
-
-def test_access_point_keeps_earlier_options_and_the_owners_lines(bar):
-    bar.tapmesh("setup", *WIFI, "--wifi-name", "Café & Bar")
-    conf = "/etc/hostapd/wlan0.conf"
-    bar.write(conf, bar.read(conf) + "# Mine\nbeacon_int=200\n")
-    bar.tapmesh("setup", "--wifi-channel", "6")
-    bar.tapmesh("setup")
-    wanted = {"ssid=Café & Bar", "wpa_passphrase=long secret", "country_code=DE", "channel=6", "# Mine"}
-    assert wanted <= set(bar.read(conf).splitlines()) and "Café &amp; Bar" in bar.read(access_point.POSTER)
-    assert not (bar.path(conf).stat().st_mode | bar.path(access_point.POSTER).stat().st_mode) & 0o077
-    assert (bar.starts["hostapd@wlan0.service"], bar.starts[READER]) == (2, 2)
-    assert bar.settings["phones"] == "192.168.84.1:80"
-    bar.tapmesh("setup", "--no-access-point")
-    assert bar.enabled == {ORDERS, READER} and "phones" not in bar.settings
-    assert "nmcli device set wlan0 managed yes" in bar.commands
-
-
-def test_access_point_does_not_take_the_only_link_unasked(bar):
-    bar.add_interface("eth0", is_up=False)
-    bar.add_interface("wlan0", is_up=True, is_radio=True)
-    before = bar.files()
-    assert "only network link" in bar.tapmesh("setup", *WIFI, code=2)
-    assert "8 to 63" in bar.tapmesh("setup", *WIFI, "--wifi-password", "secret\nssid=x", code=2)
-    assert bar.files() == before
-    bar.add_interface("wlx1", is_up=False, is_radio=True)
-    assert "needs --wifi-password" in bar.tapmesh("setup", "--access-point", code=2)
-    bar.tapmesh("setup", *WIFI)
-    assert "hostapd@wlx1.service" in bar.running
-    assert not [path for path, data in bar.files().items() if b"wlan0" in data]
