@@ -233,6 +233,16 @@ class StoreFile:
                 "and will check the store at the next start"
             ) from error
 
+    @contextmanager
+    def snapshot(self) -> Iterator[None]:
+        """Let the block's queries see one state of the file, although a running device writes to it."""
+        list(self.read("BEGIN"))
+        try:
+            yield
+        finally:
+            if self.db.in_transaction:  # SQLite ends it after some errors.
+                list(self.read("COMMIT"))
+
     def read(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
         """Yield a query's rows. Raises :class:`StoreDamaged` for corruption and :class:`StorageError` otherwise."""
         try:

@@ -166,9 +166,12 @@ def open_stored_state(
             for name in (OWN_FILE, REPLICA_FILE)
             if (directory / name).exists()
         }
-        try:
-            checkpoint.open()
-            state = StoredState(certificate, root, stores, Tables(checkpoint))
-        except CheckpointUnusable:
-            state = StoredState(certificate, root, stores, Tables())
+        with ExitStack() as snapshots:  # Otherwise, a log that grows meanwhile would seem corrupt.
+            for store in stores.values():
+                snapshots.enter_context(store.snapshot())
+            try:
+                checkpoint.open()
+                state = StoredState(certificate, root, stores, Tables(checkpoint))
+            except CheckpointUnusable:
+                state = StoredState(certificate, root, stores, Tables())
         yield state
