@@ -119,7 +119,7 @@ def tap(  # noqa: PLR0913 - one parameter per option
     table and added to the measurement.
 
     --whole times an otherwise idle reader from the wristband's entering the field until Chromium has painted the
-    result. nfcpy's driver talks to an emulated PN532 over a paced serial line. 1000 taps take about seven minutes.
+    result. nfcpy's driver talks to an emulated PN532 over a paced serial line. 1000 taps take about eight minutes.
     """
     # Imported lazily: only this command needs the reader package and nfcpy.
     from mesh.bench.tap import TapWorkload, measure_tap  # noqa: PLC0415
