@@ -37,9 +37,13 @@ network={{
     key_mgmt=SAE
     ieee80211w=2
     sae_password={password}
+    dot11MeshRetryTimeout=250
+    dot11MeshConfirmTimeout=250
+    dot11MeshMaxRetries=8
 }}
 """
-"""Mode 5 is a mesh point. The password is in hexadecimal, because wpa_supplicant's strings have no escapes."""
+"""Mode 5 is a mesh point. The password is in hexadecimal, because wpa_supplicant's strings have no escapes. With the
+default timeouts of 40 ms, a board that is busy starting misses its neighbours' handshakes."""
 
 
 @dataclass(frozen=True, slots=True)

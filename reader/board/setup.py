@@ -6,6 +6,7 @@ Every step finds out what is left to do, so the command can be repeated after an
 from __future__ import annotations
 
 import os
+import socket
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -19,6 +20,7 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.interfaces import own_addresses
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.notice_text import roles_text
+from mesh.shell.service.program import ACCESS_POINT
 from reader.board import access_point, clock, kiosk, links, mesh_radio, nfc, plan
 from reader.board.device import BOARD_SETTINGS, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
@@ -285,7 +287,8 @@ class _Setup:
         elif port is not None and key_file.exists() and (directory / LAUNCH_FILE).exists():
             with self._machine.as_service_user():
                 key = key_file.read_text("utf-8", "replace").strip()
-            login = f"{os.environ.get('SUDO_USER', 'root')}@{own_addresses()[0].ip}"
+            host = min((str(own.ip) for own in own_addresses()), key=lambda ip: ip == ACCESS_POINT[0])
+            login = f"{os.environ.get('SUDO_USER', 'root')}@{socket.gethostname() + '.local' if ':' in host else host}"
             yield f"Register: http://{LOOPBACK}:{port}/#{key}"
             yield "          Keep this address secret. Open it in a browser on this board, or on another computer"
             yield f"          after 'ssh -L {port}:{LOOPBACK}:{port} {login}'. To show it at boot, add --kiosk."

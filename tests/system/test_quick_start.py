@@ -1,107 +1,38 @@
 """Follow docs/QUICKSTART.md on three blank Debian 13 machines without internet, through two events.
 
-The commands and the devices come from that page. The machines get only the archive and their join codes. Each board has
-an emulated PN532 on a serial port, but no display or browser: the test uses the WebSocket of the register's page.
+The commands and the devices come from that page. The machines run NetworkManager and timesyncd, and get only the
+archive and their join codes. Each board has an emulated PN532 on a serial port, but no display or browser: the test
+uses the WebSocket of the register's page. The router dies during the first event, and stays off.
 """
 
-import hashlib
-import html
 import json
-import platform
-import re
 import shutil
-import subprocess
-import sys
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 
-from reader.chips.image import blank_image
 from reader.chips.timing import Chip
 from tests.support.deadline import DEADLINE_S
-from tests.support.hardware.radio import Memory
-from tests.support.machines.nspawn import machines, unavailable_reason, wait_until
-from tests.support.machines.quick_start import DEVICES, Organiser, commands
+from tests.support.machines.archive import build_archive
+from tests.support.machines.event import Event
+from tests.support.machines.nspawn import machines, router, unavailable_reason, wait_until
+from tests.support.machines.quick_start import Organiser, commands
 from tests.support.machines.register import Register
-from tests.support.paths import TREE
 
-PRICES = {"Beer": 455, "Fries": 320}
 DEVICE_DIRECTORY = "/var/lib/tapmesh/device"
 RETIRED_DIRECTORY = "/var/lib/tapmesh/retired"
 NEWER_VERSION = "999.0"
+LINK_SETTINGS = "/etc/NetworkManager/conf.d/tapmesh.conf"
+# As the distribution's default, this makes NetworkManager give a link up after seconds, and not after three minutes.
+HASTEN_NETWORK_MANAGER = """set -e
+printf '[connection]\\nipv4.dhcp-timeout=2\\nipv6.ra-timeout=2\\n' > /usr/lib/NetworkManager/conf.d/hasty.conf
+nmcli general reload conf
+"""
 LAPTOP_INSTALL, OFFICE, LAPTOP_SETUP = commands("laptop")
 INSTALL, SETUP = commands("board")
 (RETIRE,) = commands("board", "afterwards")
 LAPTOP_RETIRE, NEXT_OFFICE = commands("laptop", "afterwards")
-
-
-def money(minor):
-    return f"{minor // 100}.{minor % 100:02}"
-
-
-def build_archive(directory, *options):
-    """Run the recipe of `make package` for Debian 13 on this architecture, and return the unpacked archive."""
-    target = ("--arch", platform.machine(), "--python", "3.13", "--output", directory)
-    command = [sys.executable, "-m", "tools.package", *target, *options]
-    subprocess.run(command, cwd=TREE, check=True, timeout=10 * DEADLINE_S)
-    (archive,) = directory.iterdir()
-    subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
-    archive.unlink()
-    (unpacked,) = directory.iterdir()
-    return unpacked
-
-
-class Event:
-    """One event's office, and the test's own books of what guests paid."""
-
-    def __init__(self, name, office):
-        self.name, self.office = name, office
-        self.wristbands, self.balances, self.sold, self.topped_up = {}, Counter(), Counter(), 0
-
-    def create(self):
-        """Fill in the office's forms, and return the join codes by device name."""
-        office = self.office
-        backup = office.submit(office.get("/"), "/create", name=self.name)
-        assert office.get("/backup/download").status == 200
-        lists = office.submit(backup, "/backup/confirm", stored="on")
-        rows = "".join(f"{product},{money(price)}\n" for product, price in PRICES.items())
-        office.confirm(office.submit(lists, "/lists/prices", list=f"product,price\n{rows}".encode()))
-        return {name: self._add_device(name, labels) for name, labels in DEVICES.items()}
-
-    def _add_device(self, name, labels):
-        page = self.office.get("/devices")
-        boxes = re.findall(r'name="role" value="(\w+)"[^>]*> <span>(.+?):', page.html)
-        roles = {html.unescape(label): role for role, label in boxes}
-        slip = self.office.submit(page, "/devices/add", name=name, role=[roles[label] for label in labels])
-        return re.search(r"(?:\w{5}-){4}\w{5}", slip.text)[0]
-
-    def top_up(self, till, guest, minor, chip=Chip.NTAG424):
-        self.wristbands[guest] = Memory(blank_image(hashlib.sha256((guest + self.name).encode()).digest()[:8], chip))
-        till.pay(f"topup {money(minor)}", self.wristbands[guest])
-        self.balances[guest] += minor
-        self.topped_up += minor
-
-    def sell(self, bar, guest, quantity, product):
-        wait_until(lambda: (bar.fetch("/prices") or {}).get("products"), bar.machine.journal)
-        bar.pay(f"order {quantity} {product}", self.wristbands[guest])
-        self.balances[guest] -= quantity * PRICES[product]
-        self.sold[bar.name] += quantity * PRICES[product]
-
-    def wait_until_settled(self):
-        self.office.wait_for("/", f" {money(self.sold.total())} in the ledger")
-
-    def assert_matches(self, laptop, directory):
-        """Compare the books with the ledger in this directory."""
-        report = json.loads(laptop.run(f"tapmesh settlement show --json --dir {directory}", user="tapmesh").stdout)
-        assert {bar["device"]: bar["owed_minor"] for bar in report["sold"] if bar["owed_minor"]} == self.sold
-        assert sorted(wristband["left_minor"] for wristband in report["left"]) == sorted(self.balances.values())
-        assert {account: minor for account, minor in report["accounts"].items() if minor} == {
-            "top_up_cash": self.topped_up,
-            "venue_sales": -self.sold.total(),
-            "card_liability": -self.balances.total(),
-        }
 
 
 class Site:
@@ -109,8 +40,10 @@ class Site:
         self.archives, self.organiser = directory / "archives", Organiser()
         stack.callback(shutil.rmtree, self.archives, ignore_errors=True)
         self.archive = build_archive(self.archives / "first")
-        self.machines = stack.enter_context(machines(directory, "laptop", "bar-a", "bar-b", boot=False))
+        names = ("laptop", "bar-a", "bar-b", "bystander")
+        *self.machines, self.bystander = stack.enter_context(machines(directory, *names, boot=False))
         self.laptop, *boards = self.machines
+        self.router = stack.enter_context(router(self.laptop))
         self.bars = self.a, self.b = [
             stack.enter_context(closing(Register(board, name)))
             for board, name in zip(boards, ("Bar A", "Bar B"), strict=True)
@@ -118,6 +51,7 @@ class Site:
         for machine in self.machines:
             machine.insert_stick(self.archive)
             machine.boot()
+        self.laptop.run("sudo hostnamectl chassis laptop")
 
     def set_up(self, machine, command, code):
         output = self.organiser.type(machine, command, code).stdout
@@ -144,9 +78,23 @@ def reader_invocation(bar):
     return bar.machine.run("systemctl show --value --property=InvocationID tapmesh-reader@device").stdout
 
 
+def check_links(machine):
+    report = as_service(machine, f"tapmesh doctor --no-network --dir {DEVICE_DIRECTORY}")
+    (check,) = [check for check in report["checks"] if check["name"] == "links"]
+    return check
+
+
+def count_failed_activations(machine):
+    """Count the attempts at DHCP that NetworkManager has given up since it started."""
+    messages = machine.run("journalctl --invocation=0 --unit=NetworkManager", user="root").stdout
+    return messages.count("-> failed (reason 'ip-config-unavailable'")
+
+
 def assert_blank_and_offline(machine):
     assert machine.run(". /etc/os-release; echo $ID $VERSION_ID").stdout == "debian 13\n"
     assert machine.run("command -v tapmesh pip pip3 cc", check=False).stdout == ""
+    machine.run("systemctl is-active NetworkManager && systemctl is-active systemd-timesyncd")
+    wait_until(lambda: len(machine.addresses()) == 2, machine.addresses)
     routes = json.loads(machine.run("ip -4 -json route").stdout) + json.loads(machine.run("ip -6 -json route").stdout)
     assert {(route["dst"], route["dev"]) for route in routes} == {("10.88.0.0/16", "eth0"), ("fe80::/64", "eth0")}
 
@@ -158,7 +106,7 @@ def reach_first_settled_sale(site, event):
         site.organiser.type(bar.machine, INSTALL)
         site.set_up(bar.machine, SETUP, codes[bar.name])
         bar.machine.insert_stick()
-    event.top_up(site.a, "ada", 3000)
+    event.top_up(site.a, "ada", 4000)
     event.sell(site.b, "ada", 1, "Beer")
     event.wait_until_settled()
     assert [len(site.organiser.typed[bar.machine.name]) for bar in site.bars] == [2, 2]
@@ -169,7 +117,7 @@ def reach_first_settled_sale(site, event):
 def cut_power(site, event):
     """The power fails while the board has the only copy of a top-up and a sale."""
     site.a.machine.unplug_cable()
-    event.top_up(site.a, "ben", 2550, Chip.NTAG213)
+    event.top_up(site.a, "ben", 3550, Chip.NTAG213)
     event.sell(site.a, "ben", 2, "Fries")
     site.a.machine.cut_power()
     site.a.machine.plug_in_cable()
@@ -192,6 +140,8 @@ def refuse_damaged_upgrade(site, event, newer):
 def upgrade(site, event, newer):
     board, invocation = site.b.machine, reader_invocation(site.a)
     board.insert_stick(site.archive, newer)
+    board.run(f"sudo rm {LINK_SETTINGS}")  # As the released versions left a board.
+    assert check_links(board)["outcome"] == "remark"
     versions = board.path("/opt/tapmesh/versions")
     with ThreadPoolExecutor() as pool:
         upgrading = pool.submit(site.organiser.type, board, INSTALL)
@@ -203,6 +153,31 @@ def upgrade(site, event, newer):
     status = as_service(board, f"tapmesh status --dir {DEVICE_DIRECTORY}")
     assert (status["running"], status["tapmesh_version"]) == (True, NEWER_VERSION)
     assert reader_invocation(site.a) == invocation
+
+
+def lose_router(site, event):
+    """The boards return from a power cut, and the router does not. The laptop has a battery, but loses its link."""
+    boards = [bar.machine for bar in site.bars]
+    site.bystander.boot()
+    for machine in (*site.machines, site.bystander):
+        machine.run(HASTEN_NETWORK_MANAGER, user="root")
+    site.router.kill()
+    site.laptop.unplug_cable()
+    for machine in (*boards, site.bystander):
+        machine.cut_power()
+    wait_until(lambda: not site.laptop.addresses(), site.laptop.addresses)
+    site.laptop.plug_in_cable()
+    for machine in (*boards, site.bystander):
+        machine.boot()
+    # The machine without tapmesh started last, so the others would have given up before it.
+    wait_until(lambda: count_failed_activations(site.bystander) >= 4 and not site.bystander.addresses())
+    site.bystander.cut_power()
+    for machine in site.machines:
+        assert [address[:6] for address in machine.addresses()] == ["fe80::"]
+        assert count_failed_activations(machine) == 0 and check_links(machine)["outcome"] == "good"
+    event.sell(site.a, "ada", 1, "Fries")
+    event.sell(site.b, "ben", 1, "Fries")
+    event.wait_until_settled()
 
 
 def refuse_to_retire_with_unsettled_sale(site, event):
@@ -265,11 +240,14 @@ def test_blank_boards_sell_after_two_commands_and_move_to_the_next_event(tmp_pat
         newer = build_archive(site.archives / "newer", "--version", NEWER_VERSION)
         refuse_damaged_upgrade(site, first, newer)
         upgrade(site, first, newer)
+        lose_router(site, first)
         refuse_to_retire_with_unsettled_sale(site, first)
         close_night(site, first)
         for bar in site.bars:
             site.retire(bar.machine, RETIRE)
+    assert "powersave" not in site.laptop.path(LINK_SETTINGS).read_text()
     site.retire(site.laptop, LAPTOP_RETIRE)
+    assert not site.laptop.path(LINK_SETTINGS).exists()
     with site.organiser.office(site.laptop, NEXT_OFFICE) as office:
         sell_at_second_event(site, Event("Harbour", office))
     assert_first_event_is_kept(site, first, ("Bar A", "Bar B"))

@@ -15,7 +15,7 @@ from typing import Final
 
 import ifaddr
 
-ADDRESS_POLL_S: Final = 10.0
+ADDRESS_POLL_S: Final = 3.0
 MDNS_PORT: Final = 5353
 
 

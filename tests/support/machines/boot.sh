@@ -16,7 +16,9 @@ if [ "$cgroup" = --inside ]; then
     # Without `volatile`, the machine's syncs would wait for the writes of everything else on the host.
     rm -rf work/work
     mount -t overlay -o "volatile,lowerdir=$root,upperdir=disk,workdir=work" overlay root
-    systemd-nspawn --quiet --boot --directory=root --register=no --keep-unit --console=pipe \
+    # NetworkManager configures the machine's interfaces.
+    SYSTEMD_NSPAWN_API_VFS_WRITABLE=network systemd-nspawn --capability=CAP_NET_ADMIN \
+        --quiet --boot --directory=root --register=no --keep-unit --console=pipe \
         --network-namespace-path=/proc/1/ns/net --resolv-conf=off --timezone=off --link-journal=no \
         --bind-ro="$directory/stick:/media/usb" "$@"
     exit

@@ -1,4 +1,4 @@
-"""The root file system of a blank board: a minimal Debian 13, built once and cached."""
+"""The root file system of a blank board, built once and cached: Debian 13 with the daemons of Raspberry Pi OS."""
 
 import fcntl
 import hashlib
@@ -13,32 +13,33 @@ SUITE = "trixie"
 OPTIONS = (
     "--mode=root",
     "--variant=apt",
-    "--include=systemd-sysv,dbus,udev,sudo,iproute2,python3",
+    "--include=systemd-sysv,dbus,udev,sudo,iproute2,python3,network-manager,systemd-timesyncd,tzdata",
     *(f"--dpkgopt=path-exclude=/usr/share/{directory}/*" for directory in ("doc", "man", "locale")),
     "--dpkgopt=force-unsafe-io",
 )
 DEFAULT_MIRROR = "http://deb.debian.org/debian"
 
 
-def blank_root():
-    """Return the cached root, which must not be changed. Delete it to get newer packages."""
+def blank_root(*packages):
+    """Return the cached root with further packages. It must not be changed; delete it to get newer packages."""
+    options = (*OPTIONS, *(f"--include={package}" for package in packages))
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "tapmesh-tests"
-    root = cache / f"{SUITE}-{hashlib.sha256(repr(OPTIONS).encode()).hexdigest()[:8]}"
+    root = cache / f"{SUITE}-{hashlib.sha256(repr(options).encode()).hexdigest()[:8]}"
     cache.mkdir(parents=True, exist_ok=True)
     with (cache / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not root.exists():
             partial = cache / "partial"
             shutil.rmtree(partial, ignore_errors=True)
-            _build(partial)
+            _build(partial, options)
             partial.rename(root)
     return root.resolve()
 
 
-def _build(target):
+def _build(target, options):
     # In these namespaces, an interrupted build leaves no mount or process behind.
     isolated = ("setpriv", "--pdeathsig", "KILL", "unshare", "--mount-proc", "--pid", "--fork", "--kill-child")
-    command = [*isolated, "mmdebstrap", *OPTIONS, SUITE, target, _mirror()]
+    command = [*isolated, "mmdebstrap", *options, SUITE, target, _mirror()]
     done = subprocess.run(
         command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=10 * DEADLINE_S
     )

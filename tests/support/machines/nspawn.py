@@ -24,8 +24,9 @@ from pathlib import Path
 from tests.support.deadline import DEADLINE_S
 from tests.support.machines.debian import blank_root
 from tests.support.network import lan
+from tests.support.processes.daemons import Daemon
 
-NEEDED = ("systemd-nspawn", "mmdebstrap", "apt-get", "findmnt")
+NEEDED = ("systemd-nspawn", "mmdebstrap", "apt-get", "findmnt", "dnsmasq")
 USER = "organiser"
 SWITCH = "switch"
 SERIAL_PORT = "ttyUSB0"
@@ -34,6 +35,8 @@ DIALOUT_GID = 20
 _BOOT_SCRIPT = Path(__file__).with_name("boot.sh")
 # Debian's maintenance would cost CPU time at random moments, and nobody logs in at the console.
 _MASKED = ("timers.target", "getty.target", "e2scrub_reap.service")
+# A container shares the host's clock, so timesyncd runs there without the right to set it.
+_TIMESYNCD_DROP_IN = "[Unit]\nConditionCapability=\nConditionVirtualization=\n[Service]\nAmbientCapabilities="
 _ADD_USER = f"""set -e
 systemd-sysusers --inline 'u {USER} 1000 - /home/{USER} /bin/bash'
 install --directory --owner={USER} --group={USER} --mode=700 /home/{USER}
@@ -56,8 +59,8 @@ class Machine:
 
     def __init__(self, name, network, root, directory):
         self.name, self.root, self.directory = name, root, directory.resolve()
-        self._network, self.host, self.stick = network, network.host(name, SWITCH), self.directory / "stick"
-        self._options = [f"--machine={self.name}", f"--uuid={uuid.uuid4()}"]
+        self.network, self.host, self.stick = network, network.host(name, SWITCH), self.directory / "stick"
+        self._options = [f"--machine={self.name}", f"--uuid={uuid.uuid4()}", "--drop-capability=CAP_SYS_TIME"]
         self._supervisor = self._init_pid = None
         self._is_blank = True
         self._create_disk()
@@ -67,9 +70,18 @@ class Machine:
             (self.directory / name).mkdir(parents=True)
             (self.directory / name).chmod(0o755)
         files = {"hostname": self.name, "hosts": f"127.0.0.1 localhost\n127.0.1.1 {self.name}", "resolv.conf": ""}
+        files["systemd/system/systemd-timesyncd.service.d/container.conf"] = _TIMESYNCD_DROP_IN
         for name, text in files.items():
-            (self.directory / "disk/etc" / name).write_text(f"{text}\n")
-            (self.directory / "disk/etc" / name).chmod(0o644)
+            path = self.directory / "disk/etc" / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(f"{text}\n")
+        for path in (self.directory / "disk/etc").rglob("*"):
+            path.chmod(0o755 if path.is_dir() else 0o644)
+
+    def addresses(self):
+        """Return the usable addresses of the cable's interface."""
+        shown = self.host.namespace.interface("address", "show", "dev", lan.INTERFACE)
+        return {address["local"] for address in shown["addr_info"] if not address.get("tentative")}
 
     def attach_serial_port(self, terminal):
         """From the next boot on, show a pseudo-terminal as a USB serial adapter, under the names that udev gives."""
@@ -91,14 +103,15 @@ class Machine:
             path.chmod(0o755 if path.is_dir() else 0o644)
 
     def unplug_cable(self):
-        self._network.cut(self.host)
+        self.network.cut(self.host)
 
     def plug_in_cable(self):
-        self._network.plug(self.host, SWITCH)
+        self.network.plug(self.host, SWITCH)
 
     def boot(self):
         """Switch the machine on, and wait until systemd has started every unit."""
         assert self._supervisor is None
+        self.host.namespace.ip(f"address flush dev {lan.INTERFACE}")
         cgroup, console = _own_cgroup() / f"tapmesh-{secrets.token_hex(4)}", self.directory / "console.log"
         masks = [f"systemd.mask={unit}" for unit in _MASKED]
         enter = ["nsenter", f"--net=/proc/{self.host.namespace.pid}/ns/net"]
@@ -190,8 +203,21 @@ def _booted_init(cgroup):
 
 
 @contextmanager
+def router(neighbour):
+    """Run a DHCP server on a machine's switch during the block. It offers no route and no internet."""
+    host, log = neighbour.network.host("router", SWITCH), neighbour.directory.with_name("router.log")
+    options = ["--port=0", "--no-ping", "--dhcp-range=10.88.1.1,10.88.1.99,1h", "--dhcp-option=option:router"]
+    files = ["--conf-file=/dev/null", "--leasefile-ro", "--pid-file=", "--log-facility=-"]
+    dnsmasq = [*host.namespace.inside, shutil.which("dnsmasq")]
+    command = [*dnsmasq, "--keep-in-foreground", "--user=root", *options, *files]
+    with Daemon(command, log, as_root=True) as server:
+        wait_until(lambda: "DHCP, IP range" in log.read_text(), log.read_text)
+        yield server
+
+
+@contextmanager
 def machines(directory, *names, root=None, boot=True):
-    """Yield machines on one switch, with the addresses 10.88.0.1 and up. Their disks are deleted afterwards."""
+    """Yield machines on one switch. They get IPv4 addresses from a `router`. Their disks are deleted afterwards."""
     root = root or blank_root()
     with lan.lan() as network, ExitStack() as stack:
         made = [Machine(name, network, root, directory / name) for name in names]

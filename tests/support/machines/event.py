@@ -1,0 +1,70 @@
+"""The quick start's event, as its organiser and its guests see it."""
+
+import hashlib
+import html
+import json
+import re
+from collections import Counter
+
+from reader.chips.image import blank_image
+from reader.chips.timing import Chip
+from tests.support.hardware.radio import Memory
+from tests.support.machines.nspawn import wait_until
+from tests.support.machines.quick_start import DEVICES
+
+PRICES = {"Beer": 455, "Fries": 320}
+
+
+def money(minor):
+    return f"{minor // 100}.{minor % 100:02}"
+
+
+class Event:
+    """One event's office, and the test's own books of what guests paid."""
+
+    def __init__(self, name, office):
+        self.name, self.office = name, office
+        self.wristbands, self.balances, self.sold, self.topped_up = {}, Counter(), Counter(), 0
+
+    def create(self):
+        """Fill in the office's forms, and return the join codes by device name."""
+        office = self.office
+        backup = office.submit(office.get("/"), "/create", name=self.name)
+        assert office.get("/backup/download").status == 200
+        lists = office.submit(backup, "/backup/confirm", stored="on")
+        rows = "".join(f"{product},{money(price)}\n" for product, price in PRICES.items())
+        office.confirm(office.submit(lists, "/lists/prices", list=f"product,price\n{rows}".encode()))
+        return {name: self._add_device(name, labels) for name, labels in DEVICES.items()}
+
+    def _add_device(self, name, labels):
+        page = self.office.get("/devices")
+        boxes = re.findall(r'name="role" value="(\w+)"[^>]*> <span>(.+?):', page.html)
+        roles = {html.unescape(label): role for role, label in boxes}
+        slip = self.office.submit(page, "/devices/add", name=name, role=[roles[label] for label in labels])
+        return re.search(r"(?:\w{5}-){4}\w{5}", slip.text)[0]
+
+    def top_up(self, till, guest, minor, chip=Chip.NTAG424):
+        self.wristbands[guest] = Memory(blank_image(hashlib.sha256((guest + self.name).encode()).digest()[:8], chip))
+        till.pay(f"topup {money(minor)}", self.wristbands[guest])
+        self.balances[guest] += minor
+        self.topped_up += minor
+
+    def sell(self, bar, guest, quantity, product):
+        wait_until(lambda: (bar.fetch("/prices") or {}).get("products"), bar.machine.journal)
+        bar.pay(f"order {quantity} {product}", self.wristbands[guest])
+        self.balances[guest] -= quantity * PRICES[product]
+        self.sold[bar.name] += quantity * PRICES[product]
+
+    def wait_until_settled(self):
+        self.office.wait_for("/", f" {money(self.sold.total())} in the ledger")
+
+    def assert_matches(self, laptop, directory):
+        """Compare the books with the ledger in this directory."""
+        report = json.loads(laptop.run(f"tapmesh settlement show --json --dir {directory}", user="tapmesh").stdout)
+        assert {bar["device"]: bar["owed_minor"] for bar in report["sold"] if bar["owed_minor"]} == self.sold
+        assert sorted(wristband["left_minor"] for wristband in report["left"]) == sorted(self.balances.values())
+        assert {account: minor for account, minor in report["accounts"].items() if minor} == {
+            "top_up_cash": self.topped_up,
+            "venue_sales": -self.sold.total(),
+            "card_liability": -self.balances.total(),
+        }
