@@ -41,14 +41,14 @@ def check_links(machine: Machine) -> list[Diagnosis]:
 
 def _faults(machine: Machine, *, is_board: bool) -> Iterator[tuple[str, str]]:
     """Yield each harm with its remedy."""
-    defaults = _effective_defaults(machine)
+    sections = _default_sections(machine)
     wanted = {_LOSES_LINK: links.KEEP_LINKS}
     if is_board:
         wanted |= {_GIVES_UP: links.RETRY_WIFI, _SAVES_POWER: links.NO_POWER_SAVING}
     profile = "laptop" if machine.is_laptop() and not is_board else "board"
     set_up = f"run 'sudo tapmesh board setup --network-settings {profile}'"
     for harm, settings in wanted.items():
-        if wrong := [key for key, value in settings.items() if defaults.get(key) != value]:
+        if wrong := [key for key, value in settings.items() if not _applies_everywhere(sections, key, value)]:
             is_overridden = f"{wrong[0]}={settings[wrong[0]]}" in machine.read(links.FILE)
             yield harm, f"remove {wrong[0]} from the other files in /etc/NetworkManager" if is_overridden else set_up
         elif harm == _GIVES_UP and not machine.unit_state(links.RETRY_TIMER).is_running and radios.radios(machine):
@@ -61,13 +61,21 @@ def _faults(machine: Machine, *, is_board: bool) -> Iterator[tuple[str, str]]:
                 yield f"{harm}: the connection {printable(name)} sets {key}", f"run: {command}"
 
 
-def _effective_defaults(machine: Machine) -> dict[str, str]:
-    """Return the settings that apply to every link, after NetworkManager has merged all its files."""
+def _default_sections(machine: Machine) -> list[Mapping[str, str]]:
+    """Return the sections of all NetworkManager's files that have defaults for links, in the order of precedence."""
     merged = ConfigParser(strict=False, interpolation=None)
     merged.read_string(machine.run_optional("NetworkManager", "--print-config"))
-    sections = [merged[name] for name in merged.sections() if name.startswith(("main", "connection"))]
-    # The sections are printed in the order in which they are searched.
-    return {key: value for one in reversed(sections) if "match-device" not in one for key, value in one.items()}
+    names = [name for name in merged.sections() if name.startswith(("main", "connection"))]
+    return [merged[name] for name in sorted(names, key=lambda name: name == "connection")]
+
+
+def _applies_everywhere(sections: list[Mapping[str, str]], key: str, value: str) -> bool:
+    for section in (section for section in sections if key in section):
+        if section[key] != value:
+            return False
+        if "match-device" not in section:
+            return True
+    return False
 
 
 def _active_connections(machine: Machine) -> Iterator[dict[str, str]]:

@@ -86,7 +86,8 @@ def test_laptop_with_a_boards_settings_gets_its_own_back_too(board):
 
 
 def test_doctor_names_what_overrides_the_settings(bar):
-    ((_, found, todo),) = diagnose(bar, "[connection-mine]\nwifi.powersave=3\n")
+    assert diagnose(bar, "[connection]\nwifi.powersave=3\n")[0][0] == "ok"  # Printed first, but searched last.
+    ((_, found, todo),) = diagnose(bar, "[connection-mine]\nmatch-device=type:wifi\nwifi.powersave=3\n")
     assert "power saving" in found and "remove wifi.powersave" in todo
     fields = "connection.id,ipv4.dhcp-timeout,ipv6.ra-timeout,connection.autoconnect-retries,802-11-wireless.powersave"
     bar.outputs["nmcli --get-values UUID connection show --active"] = "u1\n"
