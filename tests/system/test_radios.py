@@ -173,7 +173,7 @@ def test_boards_sync_and_serve_couriers_without_a_router(stack, tmp_path, requir
         "nmcli connection add type wifi ifname wlan0 con-name Venue ssid Venue"
         " wifi-sec.key-mgmt wpa-psk wifi-sec.psk 'venue secret'"
     )
-    board.until("grep -x up /sys/class/net/wlan0/operstate")
+    board.until("nmcli --wait 20 connection up Venue; grep -x up /sys/class/net/wlan0/operstate")
 
     output = board.run(SETUP).stdout
     assert output.splitlines()[-1].startswith("READY"), output
