@@ -123,6 +123,7 @@ class BackgroundSync:
                 uplink = await nursery.start(run_office_uplink, device, self.ledger)
                 nursery.start_soon(self._keep_publishing, device, network, uplink)
                 nursery.start_soon(self._serve_status, device)
+                device.alerts.add_source(device.timekeeper.alerts)
                 nursery.start_soon(device.timekeeper.run, network.share_clock, lambda text: None)
                 nursery.start_soon(self._keep_observing, device, uplink)
                 while not (self._is_paused or is_awaited(self._directory)):  # noqa: ASYNC110  # Another process asks.

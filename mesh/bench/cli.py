@@ -15,6 +15,7 @@ from mesh.bench.festival.table import Row, format_table
 from mesh.bench.sync import measure_sync
 from mesh.bench.workload import WorkloadSize
 from mesh.commands.output import echo, exit_on_error
+from mesh.core.text import format_count
 from mesh.limits import BATCH_ENTRIES_MAX
 from reader.chips.timing import LAYOUTS, Chip
 
@@ -331,7 +332,8 @@ def _show_quantiles(rows: dict[str, dict[str, float]]) -> None:
 def _show_whole_tap(result: dict[str, Any]) -> None:
     _show_quantiles({"whole tap": result["total_ms"], **result["stages"]})
     chip, traffic = _chip_name(result), f"{result['host_commands']} commands and {result['line_bytes']} bytes"
-    echo(f"{result['taps']:,} sales with the chip {chip}, each of up to {traffic} at {result['baud']:,} baud")
+    sales = format_count(result["taps"], "sale")
+    echo(f"{sales} with the chip {chip}, each of up to {traffic} at {result['baud']:,} baud")
     echo("The chip, the PN532 and its line are modelled. A USB adapter's latency and the display's are excluded.")
 
 

@@ -8,7 +8,8 @@ rank of its original, so it can be passed on, and cannot come back as an improve
 3. Then the better source wins.
 4. Then the later time wins, because a delay can only make a time earlier. Two battery clocks leave each other alone.
 
-A machine with network time raises the revision to overrule any other time.
+A machine with network time raises the revision to overrule any other time. The office does so to overrule copies of
+its own earlier time.
 """
 
 from __future__ import annotations
@@ -85,6 +86,14 @@ def merge_own_clock(known: KnownTime, own: KnownTime, *, was_set: bool) -> Known
     if was_set:
         return enter_time(best, own.boot_ms)
     return own if own.source is best.source is TimeSource.BATTERY else best
+
+
+def overrule_earlier_office_time(known: KnownTime, own: KnownTime) -> KnownTime:
+    """Replace a time that the office gave out before its clock was corrected, while its program did not run."""
+    is_outdated = (
+        own.source is known.source is TimeSource.OFFICE and abs(known.boot_ms - own.boot_ms) >= OVERRULE_MS_MIN
+    )
+    return replace(own, revision=_next_revision(known)) if is_outdated else known
 
 
 def _next_revision(known: KnownTime) -> int:

@@ -173,10 +173,13 @@ class RegisterClock:
 def _parse_local_time(typed: str) -> int:
     """Return Unix milliseconds. A time that occurs twice when summer time ends is taken as the first."""
     try:
-        unix_ms = round(1000 * datetime.strptime(typed, "%Y-%m-%d %H:%M").astimezone().timestamp())
+        entered = datetime.strptime(typed, "%Y-%m-%d %H:%M")  # noqa: DTZ007 - in local time
+        unix_ms = round(1000 * entered.astimezone().timestamp())
     except (ValueError, OverflowError):
         text = _("enter a valid date and time, like {example}. Nothing was changed")
         raise RegisterError(text.format(example=repr(_EXAMPLE))) from None
     if not is_plausible(unix_ms):
         raise RegisterError(_("{time} cannot be right: check the year. Nothing was changed").format(time=typed))
+    if entered.astimezone().hour != entered.hour:
+        raise RegisterError(_("{time} is skipped when summer time begins. Nothing was changed").format(time=typed))
     return unix_ms

@@ -8,7 +8,8 @@
 | above :data:`FISCAL_STOP_S` | no new sales; open orders and refunds still work |
 
 A sale counts as sent once a fiscal acknowledgement (`FiscalMark`) covers it. :mod:`reader.register.unsent_age` measures
-the age. Queries are answered from memory, and the state is saved once a minute, between taps.
+the age. Queries are answered from memory, and the state is saved between taps: once a minute, and when
+the clock has been set.
 """
 
 from __future__ import annotations
@@ -61,6 +62,8 @@ class FiscalDeadline:
         self._unsent: UnsentSales | None = None
         """None unless the venue is fiscal."""
         self._saved_ms: int | None = None
+        self._saved_boot_ms = 0
+        """The wall clock's time at boot, as of the last save. An outdated one would count as downtime."""
 
     def obstacle(self) -> str | None:
         """Return the message for staff if new sales are blocked, otherwise None."""
@@ -127,16 +130,18 @@ class FiscalDeadline:
 
     async def run(self, show: Callable[[RegisterReply], None]) -> None:
         """Track the age until cancelled. Notify staff when the urgency changes, and hourly while it is raised."""
-        announced = Urgency.NONE, 0
+        announced, earlier_ack = (Urgency.NONE, 0), None
         while True:
             await self._follow_config()
             unsent, ack = self._refresh()
             if unsent is not None:
                 now = self._urgency(unsent, ack), (unsent.age_ms or 0) // _HOUR_MS
-                if now[0] is not announced[0] or (now != announced and now[0] is not Urgency.NONE):
+                # A corrected clock also ends the urgency, although no sale has been sent.
+                is_sent = announced[0] is not Urgency.NONE and ack != earlier_ack
+                if is_sent if now[0] is Urgency.NONE else now != announced:
                     await self._device.precedence.yield_to_tap()
                     show(self._announcement(unsent, ack))
-                announced = now
+                announced, earlier_ack = now, ack
                 await self._save(unsent)
             await trio.sleep(POLL_S)
 
@@ -183,10 +188,12 @@ class FiscalDeadline:
         return None
 
     async def _save(self, unsent: UnsentSales) -> None:
-        """Save the state, at most once per `SAVE_INTERVAL_MS`."""
-        if self._saved_ms is not None and unsent.counted_ms - self._saved_ms < SAVE_INTERVAL_MS:
+        """Save the state once per `SAVE_INTERVAL_MS`, or sooner if the clock was set."""
+        boot_ms = unsent.last_reading.wall_ms - unsent.last_reading.uptime_ms
+        is_recent = self._saved_ms is not None and unsent.counted_ms - self._saved_ms < SAVE_INTERVAL_MS
+        if is_recent and abs(boot_ms - self._saved_boot_ms) < SAVE_INTERVAL_MS:
             return
-        self._saved_ms = unsent.counted_ms
+        self._saved_ms, self._saved_boot_ms = unsent.counted_ms, boot_ms
         data = unsent.encode(self._device.views.open_bars.heard_ms(self._device.certificate.serial))
         await self._device.precedence.yield_to_tap()
         with suppress(OSError):  # Retried in a minute. reader.program.disk_check reports a full disk.

@@ -35,14 +35,14 @@ export function asAmount(typed, decimals) {
 }
 
 // A keypad input of fixed length, whose digits replace the underscores of `mask`.
-function masked(mask) {
+function masked(mask, isValid) {
   const length = mask.split("_").length - 1;
   const fill = (typed) => [...typed].reduce((text, digit) => text.replace("_", digit), mask);
   return {
     press: (typed, key) => (typed + key).replace(/\D/g, "").slice(0, length),
     show: fill,
     value: fill,
-    isComplete: (typed) => typed.length === length,
+    isComplete: (typed) => typed.length === length && isValid(fill(typed)),
   };
 }
 
@@ -85,8 +85,8 @@ const KINDS = {
     value: (typed) => typed,
     isComplete: (typed) => typed.length === VOUCHER_DIGITS,
   },
-  date: masked("____-__-__"),
-  time: masked("__:__"),
+  date: masked("____-__-__", (date) => Boolean(new Date(`${date}T00:00Z`).toJSON()?.startsWith(date))),
+  time: masked("__:__", (time) => /^([01]\d|2[0-3]):[0-5]\d$/.test(time)),
 };
 
 export class Desk {

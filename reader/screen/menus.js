@@ -107,9 +107,8 @@ function submitOrder(app, name, command) {
 function setClock(app) {
   const { desk } = app, labels = TEXTS.clock;
   const confirm = (date, time) => {
-    const day = new Date(`${date}T00:00Z`), isDate = day.toJSON()?.startsWith(date);
-    const spelled = isDate ? day.toLocaleDateString(undefined, { dateStyle: "full", timeZone: "UTC" }) : date;
-    desk.menu(`${spelled}, ${time}`, () => [
+    const [year, month, day] = date.split("-").map(Number);
+    desk.menu(`${day} ${labels.months.split(" ")[month - 1] ?? month} ${year}, ${time}`, () => [
       { name: labels.change, act: () => { desk.close(); setClock(app); } },
       { name: labels.confirm, act: commandAction(app, `clock ${date} ${time}`) },
     ], { wide: true });

@@ -145,6 +145,7 @@ export const TEXTS = {
     title: _("Date and time"),
     date: _("Today's date: year, month, day"),
     time: _("Time now, on the 24-hour clock"),
+    months: _("January February March April May June July August September October November December"),
     change: _("Enter again"),
     confirm: _("Set the clock"),
   },

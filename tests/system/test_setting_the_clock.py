@@ -14,7 +14,8 @@ from tests.support.processes.programs import Program
 SLOW_READER = "tests.support.devices.clocks:slow_reader"
 
 
-def test_typed_time_is_checked_and_reaches_another_board(tmp_path):
+def test_typed_time_is_checked_and_reaches_another_board(tmp_path, monkeypatch):
+    monkeypatch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
     office = create_office(tmp_path / "event")
     with ExitStack() as stack:
         first, second = (Reader(enrol(office, name, "reader"), stack) for name in ("First", "Second"))
@@ -22,6 +23,7 @@ def test_typed_time_is_checked_and_reaches_another_board(tmp_path):
         second.start(peer, nfc=False, command=SLOW_READER)
         for typed, reason in (("2026-02-30 21:30", "valid date"), ("soon", "valid date"), ("2062-07-04 21:30", "year")):
             assert reason in str(first.request(f"clock {typed}", "refused"))
+        assert "summer time" in str(first.request("clock 2027-03-28 02:30", "refused"))
         first.program.type("clock 2027-07-04 21:30")
         while "2027-07-04 21:30" not in first.program.until("clock")["text"]:
             pass
@@ -47,7 +49,7 @@ def test_cashier_sets_the_clock_on_the_page_with_a_supervisors_approval(tmp_path
         staff.touch("More", "Screen", "Date and time")
         enter("Today's date", "20270704", "OK")
         enter("Time now", "2130", "OK")
-        staff.reads("2027, 21:30")
+        staff.reads("4 July 2027, 21:30")
         staff.touch("Set the clock")
         enter("Supervisor's PIN: Set the clock to 2027-07-04 21:30", "4711", "Approve")
         staff.reads("not a supervisor's PIN")

@@ -19,6 +19,7 @@ from mesh.device.time_source import (
     is_plausible,
     merge_own_clock,
     merge_time,
+    overrule_earlier_office_time,
 )
 from mesh.replication.messages import Clock
 from mesh.shell.devices.tap_priority import TapPriority
@@ -47,6 +48,8 @@ class Timekeeper:
         """The last reading of the machine's clock, which reveals a step by another program."""
         self._stepping = trio.Lock()
         self._retry_at_s = 0.0
+        self._may_overrule = True
+        """Only once, or an office and a ledger whose clocks differ would overrule each other for ever."""
 
     def on_peer_clock(self, message: Clock) -> None:
         if message.source in _ORIGINS and is_plausible(message.unix_ms):
@@ -88,6 +91,8 @@ class Timekeeper:
         if is_plausible(self._runtime.unix_ms()):
             own = KnownTime(clock.read_time_source(self._runtime, is_office=self._is_office), self._boot_ms)
             self.known = merge_own_clock(self.known, own, was_set=abs(self._boot_ms - previous_ms) >= STEP_MS_MIN)
+            if self._may_overrule and (current := overrule_earlier_office_time(self.known, own)) != self.known:
+                self.known, self._may_overrule = current, False
 
     async def _follow(self, note: Callable[[str], None]) -> None:
         if self.known.agrees_with(self._boot_ms) or trio.current_time() < self._retry_at_s:

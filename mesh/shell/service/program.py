@@ -348,7 +348,7 @@ async def _keep_time(program: Program) -> None:
     # A register first measures its downtime. A step before that could pass for one, and close a fiscal register.
     await program.ready.wait()
     device = program.device
-    if device.night is None:  # A register has its own warning.
+    if not device.certificate.roles & SELLING:  # A register has its own warning.
         device.alerts.add_source(device.timekeeper.alerts)
     await device.timekeeper.run(program.network.share_clock, lambda text: program.emit("note", text, text=text))
 

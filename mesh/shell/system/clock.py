@@ -28,7 +28,8 @@ DEVICE_TREE: Final = "sys/firmware/devicetree/base/model"
 RTC_TIME: Final = "sys/class/rtc/rtc0/since_epoch"
 LINE_BYTES_MAX: Final = 200
 _RTC_ERROR_S_MAX: Final = 60
-_RESPONSE_S_MAX: Final = 20.0
+_RESPONSE_S_MAX: Final = 60.0
+"""The service starts Python, perhaps on a slow board that is still booting."""
 _OK: Final = "ok"
 _TIME_ERROR: Final = 5
 _TIMEX_BYTES_MAX: Final = 512

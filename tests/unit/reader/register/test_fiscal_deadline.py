@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
+import trio
 
 from mesh.core.fiscal_mark import FiscalState, sign_mark
 from mesh.core.kinds import Kind, Lane, Role
@@ -18,6 +19,7 @@ from mesh.shell.service.status_text import LINE_CHARS, format_status
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.views.config.automerge_document import FiscalCountry as Country
+from reader.register import fiscal_deadline
 from reader.register.fiscal_deadline import UNSENT_FILE, FiscalDeadline
 from tests.support.factory import EnrolledDevice, Venue
 from tests.support.fiscal.acknowledgements import mark_about
@@ -124,6 +126,54 @@ async def test_staff_can_reopen_a_register_closed_by_a_wrong_clock(tmp_path):
         assert "Nothing was changed" in fiscal.clock_was_wrong().text
         bar.later(24)
         assert "clock was wrong" not in (fiscal.obstacle() or "clock was wrong")
+
+
+@asynccontextmanager
+async def tracking(fiscal, monkeypatch):
+    """Run the deadline's task. Yield the texts that it shows, and a function that waits for a whole round of it."""
+    shown, rounds, save = [], trio.lowlevel.ParkingLot(), fiscal._save
+
+    async def save_and_wake(unsent):
+        await save(unsent)
+        rounds.unpark_all()
+
+    async def next_round():
+        for _ in range(2):
+            await rounds.park()
+
+    monkeypatch.setattr(fiscal, "_save", save_and_wake)
+    monkeypatch.setattr(fiscal_deadline, "POLL_S", 0)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(fiscal.run, lambda reply: shown.append(reply.text))
+        await next_round()
+        yield shown, next_round
+        nursery.cancel_scope.cancel()
+
+
+async def test_clock_that_was_set_forward_just_before_a_reboot_is_no_downtime(tmp_path, monkeypatch):
+    bar = Bar(tmp_path / "bar")
+    async with bar.open() as (_, fiscal), tracking(fiscal, monkeypatch) as (_, next_round):
+        bar.receipt += 1
+        bar.day_ms += 72 * HOUR
+        await next_round()
+    bar.start, bar.on_ms, bar.day_ms = "second", 60_000, bar.day_ms + 90_000
+    async with bar.open() as (_, fiscal):
+        assert fiscal.obstacle() is None and fiscal.status()["unsent_s"] == 90
+
+
+async def test_only_an_acknowledgement_is_announced_as_sent(tmp_path, monkeypatch):
+    bar = Bar(tmp_path / "bar")
+    async with bar.open():
+        bar.receipt += 1
+    bar.start, bar.on_ms, bar.day_ms = "second", 60_000, bar.day_ms + 300 * HOUR
+    async with bar.open() as (device, fiscal), tracking(fiscal, monkeypatch) as (shown, next_round):
+        fiscal.clock_was_wrong()
+        await next_round()
+        bar.later(19)
+        await next_round()
+        await bar.acknowledge(device, bar.receipt)
+        await next_round()
+        assert ["have reached the tax service" in text for text in shown] == [False, False, True]
 
 
 async def test_non_fiscal_venue_keeps_no_state_and_takes_orders(tmp_path):

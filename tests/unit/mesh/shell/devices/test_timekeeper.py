@@ -22,8 +22,8 @@ class Site:
         self._directory, self._nursery, self._venue = directory, nursery, Venue()
         self._polled = trio.lowlevel.ParkingLot()
 
-    async def laptop(self, error_ms=0):
-        return await self._nursery.start(self._run, ClockMachine(error_ms, is_pc=True), "laptop", Role.SETTLEMENT, ())
+    async def laptop(self, error_ms=0, *peers, name="laptop"):
+        return await self._nursery.start(self._run, ClockMachine(error_ms, is_pc=True), name, Role.SETTLEMENT, peers)
 
     async def board(self, name, error_ms, *peers, role=Role.READER):
         return await self._nursery.start(self._run, ClockMachine(error_ms), name, role, peers)
@@ -100,6 +100,26 @@ async def test_boards_follow_a_laptop_that_its_owner_sets_back(open_site):
         await site.until_off_by(2 * HOUR, bar)
         laptop.error_ms = 0
         await site.until_off_by(0, bar)
+
+
+async def test_boards_follow_a_laptop_that_was_set_back_while_its_program_did_not_run(open_site):
+    async with open_site() as site:
+        laptop = await site.laptop(2 * HOUR)
+        bar = await site.board("bar", -DAY, laptop)
+        await site.until_off_by(2 * HOUR, bar)
+        laptop.scope.cancel()
+        await site.laptop(0, bar, name="restarted")
+        await site.until_off_by(0, bar)
+
+
+async def test_two_office_machines_that_disagree_stop_overruling_each_other(open_site):
+    async with open_site() as site:
+        first = await site.laptop(2 * HOUR)
+        second = await site.laptop(0, first, name="ledger")
+        await site.until(lambda: first.keeper.known.revision == second.keeper.known.revision == 2)
+        for _ in range(20):
+            await site._polled.park()
+        assert first.keeper.known.revision == 2 and len(first.keeper.alerts() + second.keeper.alerts()) == 1
 
 
 async def test_network_time_undoes_a_mistake_at_another_board(open_site):
