@@ -1,16 +1,16 @@
-"""The checks of `tapmesh doctor` for a board's links: NetworkManager's settings, and the mesh radio."""
+"""The checks of `tapmesh doctor` for a board's links: NetworkManager's settings, and the radios."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from configparser import ConfigParser
 from typing import Final
 
 from mesh.core.text import format_count, printable
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity
-from reader.board import links, mesh_radio, radios
+from reader.board import access_point, links, mesh_radio, radios
 from reader.board.machine import Machine
+from reader.board.network_manager import saved_connections
 
 _LOSES_LINK: Final = "without a DHCP server, this machine loses every address for minutes, and stops syncing"
 _GIVES_UP: Final = "Wi-Fi is not retried for ever"
@@ -28,37 +28,54 @@ def board_links(device: ExaminedDevice) -> list[Diagnosis]:
 
 
 def check_links(machine: Machine) -> list[Diagnosis]:
-    checks = [_check_mesh_radio(machine)] if mesh_radio.is_chosen(machine) else []
-    if machine.run_optional("nmcli", "--get-values", "RUNNING", "general").strip() != "running":
-        return checks
+    is_managed = machine.run_optional("nmcli", "--get-values", "RUNNING", "general").strip() == "running"
+    checks = [_check_network_manager(machine)] if is_managed else []
+    if access_point.units(machine) and access_point.find_radio(machine) is None:
+        todo = "plug it in, and run 'sudo tapmesh board setup'; to use another, add --access-point"
+        checks.append(Diagnosis("access point", Severity.REMARK, "its Wi-Fi adapter is missing", todo))
+    return [*checks, _check_mesh_radio(machine)] if mesh_radio.is_chosen(machine) else checks
+
+
+def _check_network_manager(machine: Machine) -> Diagnosis:
     is_board = links.profile_of(machine) is links.Profile.BOARD
-    if faults := dict(_faults(machine, is_board=is_board)):
-        remedies = "; ".join(dict.fromkeys(faults.values()))
-        return [Diagnosis("links", Severity.REMARK, "; ".join(faults), remedies), *checks]
-    wifi = "; Wi-Fi is retried for ever, without power saving" if is_board else ""
-    return [Diagnosis("links", Severity.GOOD, f"links stay up without a DHCP server{wifi}"), *checks]
-
-
-def _faults(machine: Machine, *, is_board: bool) -> Iterator[tuple[str, str]]:
-    """Yield each harm with its remedy."""
-    sections = _default_sections(machine)
     wanted = {_LOSES_LINK: links.KEEP_LINKS}
     if is_board:
         wanted |= {_GIVES_UP: links.RETRY_WIFI, _SAVES_POWER: links.NO_POWER_SAVING}
-    profile = "laptop" if machine.is_laptop() and not is_board else "board"
-    set_up = f"run 'sudo tapmesh board setup --network-settings {profile}'"
+    if faults := dict([*_faults_of_defaults(machine, wanted), *_faults_of_connections(machine, wanted)]):
+        return Diagnosis("links", Severity.REMARK, "; ".join(faults), "; ".join(dict.fromkeys(faults.values())))
+    wifi = "; Wi-Fi is retried for ever, without power saving" if is_board else ""
+    return Diagnosis("links", Severity.GOOD, f"links stay up without a DHCP server{wifi}")
+
+
+def _faults_of_defaults(machine: Machine, wanted: Mapping[str, Mapping[str, str]]) -> Iterator[tuple[str, str]]:
+    """Yield each harm with its remedy. `wanted` has the settings that prevent each harm."""
+    if not (sections := _default_sections(machine)):
+        yield "this user cannot read all of NetworkManager's settings", "run doctor as root to check them"
+        return
+    set_up = f"run 'sudo tapmesh board setup --network-settings {'laptop' if machine.is_laptop() else 'board'}'"
     for harm, settings in wanted.items():
         if wrong := [key for key, value in settings.items() if not _applies_everywhere(sections, key, value)]:
             is_overridden = f"{wrong[0]}={settings[wrong[0]]}" in machine.read(links.FILE)
-            yield harm, f"remove {wrong[0]} from the other files in /etc/NetworkManager" if is_overridden else set_up
+            remove = f"remove {wrong[0]} from your own file: 'sudo grep -r {wrong[0]} /etc/NetworkManager' shows it"
+            yield harm, remove if is_overridden else set_up
         elif harm == _GIVES_UP and not machine.unit_state(links.RETRY_TIMER).is_running and radios.radios(machine):
-            yield harm, set_up
-    for values in _active_connections(machine):
-        name = values.get("connection.id", "")
-        for key, (harmless, unset, harm) in _HARMFUL_OVERRIDES.items():
-            if harm in wanted and values.get(key, unset) not in {harmless, unset}:
-                command = printable(shlex.join(["sudo", "nmcli", "connection", "modify", name, key, unset]))
-                yield f"{harm}: the connection {printable(name)} sets {key}", f"run: {command}"
+            yield harm, "run 'sudo tapmesh board setup'"
+
+
+def _faults_of_connections(machine: Machine, harms: Container[str]) -> Iterator[tuple[str, str]]:
+    """Check connections that are down too, because their own settings may be the reason."""
+    for uuid, values in saved_connections(machine, ["ipv6.method", *_HARMFUL_OVERRIDES]).items():
+        wrong = [
+            (key, unset, harm)
+            for key, (harmless, unset, harm) in _HARMFUL_OVERRIDES.items()
+            if harm in harms and values.get(key, unset) not in {harmless, unset}
+        ]
+        if values.get("ipv6.method") == "disabled":
+            wrong.append(("ipv6.method", "auto", _LOSES_LINK))
+        if wrong:
+            keys, unset = ", ".join(key for key, _, _ in wrong), " ".join(f"{key} {value}" for key, value, _ in wrong)
+            found = f"{wrong[0][2]}: the connection {printable(values['connection.id'])} sets {keys}"
+            yield found, f"run 'sudo nmcli connection modify {uuid} {unset}', and reconnect"
 
 
 def _default_sections(machine: Machine) -> list[Mapping[str, str]]:
@@ -76,14 +93,6 @@ def _applies_everywhere(sections: list[Mapping[str, str]], key: str, value: str)
         if "match-device" not in section:
             return True
     return False
-
-
-def _active_connections(machine: Machine) -> Iterator[dict[str, str]]:
-    """Yield each connection's name and its own settings, which override the defaults."""
-    fields = ",".join(["connection.id", *_HARMFUL_OVERRIDES])
-    for uuid in machine.run_optional("nmcli", "--get-values", "UUID", "connection", "show", "--active").split():
-        shown = machine.run_optional("nmcli", "--terse", "--fields", fields, "connection", "show", uuid)
-        yield dict(line.split(":", 1) for line in shown.splitlines() if ":" in line)
 
 
 def _check_mesh_radio(machine: Machine) -> Diagnosis:

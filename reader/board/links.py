@@ -90,4 +90,4 @@ def restore_laptop(machine: Machine) -> None:
         machine.disable([RETRY_TIMER])
         machine.remove(FILE)
         machine.run_optional("nmcli", "general", "reload", "conf")
-        machine.say("NetworkManager has this laptop's own settings again.")
+        machine.say(f"Removed {FILE}, so this laptop waits for DHCP as it did before.")

@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from reader.board.machine import BoardError, Machine
+from reader.board.network_manager import WIFI, saved_connections
 
 _KERNEL_NAME: Final = re.compile(r"wlan\d+")
-_WIFI_PROFILE: Final = ":802-11-wireless"
+_COUNTRIES: Final = "/usr/share/zoneinfo/iso3166.tab"
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +72,7 @@ class Reservation:
         free = [radio for radio in radios(machine) if radio not in taken]
         if not free or wanted not in {None, *free}:
             found = f"no free Wi-Fi adapter {wanted} (found: {', '.join(free)})" if free else "no free Wi-Fi adapter"
-            raise _refusal(f"this board has {found}: plug one in for {self.title}, or add --no-{self.part}")
+            raise _refusal(f"this board has {found}: plug one in for {self.title}, or first free one that is in use")
         radio = wanted or min(free, key=lambda name: (not is_capable(name), is_up(machine, name)))
         if is_capable(radio) and is_up(machine, radio) and not may_disconnect:
             others = [name for name in _interfaces(machine) if name != radio and is_up(machine, name)]
@@ -130,11 +131,14 @@ def is_up(machine: Machine, interface: str) -> bool:
     return machine.read(f"/sys/class/net/{interface}/operstate").strip() == "up"
 
 
-def parse_country(text: str) -> str:
+def parse_country(machine: Machine, text: str) -> str:
     """Return the code of `--wifi-country` as the regulatory database has it."""
     if not re.fullmatch(r"[A-Za-z]{2}", text):
         raise _refusal("--wifi-country must be a code of two letters, such as DE or GB")
-    return text.upper().replace("UK", "GB")
+    code, countries = text.upper().replace("UK", "GB"), machine.read(_COUNTRIES)
+    if countries and f"\n{code}\t" not in countries:
+        raise _refusal(f"no country has the code {code}: give --wifi-country one such as DE or GB")
+    return code
 
 
 def check_password(option: str, password: str) -> str:
@@ -161,14 +165,11 @@ def _rename(machine: Machine, old: str, new: str) -> str:
 
 def _unbind_profiles(machine: Machine, reserved: str) -> None:
     """The remaining radio may get any of the kernel's names, so no saved network may insist on one."""
-    for line in machine.run_optional("nmcli", "--get-values", "UUID,TYPE", "connection", "show").splitlines():
-        if line.endswith(_WIFI_PROFILE):
-            uuid, fields = line.removesuffix(_WIFI_PROFILE), "connection.id,connection.interface-name"
-            shown = machine.run_optional("nmcli", "--escape", "no", "--get-values", fields, "connection", "show", uuid)
-            name, _, bound = shown.removesuffix("\n").rpartition("\n")
-            if bound == reserved or _KERNEL_NAME.fullmatch(bound):
-                machine.run("nmcli", "connection", "modify", uuid, "connection.interface-name", "")
-                machine.say(f"The saved Wi-Fi network {name!r} now uses any free adapter, and not only {bound}.")
+    for uuid, values in saved_connections(machine, ["connection.interface-name"]).items():
+        name, bound = values["connection.id"], values["connection.interface-name"]
+        if values["connection.type"] == WIFI and (bound == reserved or _KERNEL_NAME.fullmatch(bound)):
+            machine.run("nmcli", "connection", "modify", uuid, "connection.interface-name", "")
+            machine.say(f"The saved Wi-Fi network {name!r} now uses any free adapter, and not only {bound}.")
 
 
 def _nmcli(machine: Machine, *commands: str) -> None:

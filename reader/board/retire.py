@@ -47,6 +47,8 @@ def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) 
         wifi = access_point.units(machine) if kept.get("phones") == access_point.PHONES else []
         machine.disable([mesh_radio.UNIT, *wifi, *device.units.all()][::-1])
         links.restore_laptop(machine)
+        if machine.is_laptop():
+            mesh_radio.uninstall(machine)
         machine.write(BOARD_SETTINGS, plan.render_settings(kept))
         target = _move_aside(device)
     for note in findings.notes:

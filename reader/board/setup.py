@@ -25,7 +25,7 @@ from reader.board import access_point, clock, kiosk, links, mesh_radio, nfc, pla
 from reader.board.device import BOARD_SETTINGS, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
 from reader.board.plan import Changes, Settings
-from reader.board.wifi import WifiPlan, WifiRequest, apply_wifi, plan_wifi
+from reader.board.wifi import WifiPlan, WifiRequest, apply_wifi, plan_wifi, release_radios
 from reader.chips.radio import NO_DEVICE
 from reader.screen.loopback import KEY_FILE, LOOPBACK
 from reader.screen.page_server import LAUNCH_FILE
@@ -53,12 +53,30 @@ class SetupRequest:
     wifi: WifiRequest = field(default_factory=WifiRequest)
     network_settings: links.Profile | None = None
 
+    @property
+    def gives_network_back(self) -> bool:
+        return self.network_settings is links.Profile.NONE or False in {self.wifi.access_point, self.wifi.mesh_radio}
+
 
 def set_up(machine: Machine, request: SetupRequest) -> bool:
     """Set the board up and report on it. Return True if it is ready."""
     machine.require_usable()
     with machine.exclusively():
-        return _Setup(machine, find_device(machine), request).run()
+        device = find_device(machine)
+        if not device.exists and request.code is None and request.gives_network_back:
+            _give_network_back(machine, device, request)
+            return False
+        return _Setup(machine, device, request).run()
+
+
+def _give_network_back(machine: Machine, device: BoardDevice, request: SetupRequest) -> None:
+    """Undo the network settings that a retired board has kept for its next event."""
+    if request.network_settings is links.Profile.NONE:
+        links.install(machine, links.Profile.NONE)
+    release_radios(machine, request.wifi)
+    if request.wifi.access_point is False and "phones" in (saved := device.saved_settings()):
+        machine.write(BOARD_SETTINGS, plan.render_settings(plan.apply_changes(saved, {"phones": None})))
+    machine.say(f"That is undone. NOT READY: this board is not enrolled. For an event, run '{_REPEAT} CODE'.")
 
 
 class _Setup:

@@ -39,7 +39,7 @@ def plan_wifi(machine: Machine, request: WifiRequest, *, has_access_point: bool,
         if request.country is not None or request.may_disconnect:
             raise BoardError("the Wi-Fi options need --access-point or --mesh-radio. Nothing was changed")
         return WifiPlan(None, None)
-    country = _saved_country(machine) if request.country is None else radios.parse_country(request.country)
+    country = _saved_country(machine) if request.country is None else radios.parse_country(machine, request.country)
     mesh = couriers = None
     if has_mesh:  # First, because fewer radios are capable of it.
         mesh = mesh_radio.plan_mesh_radio(
@@ -71,11 +71,15 @@ def apply_wifi(machine: Machine, request: WifiRequest, plan: WifiPlan, language:
         mesh_radio.install(machine, plan.mesh)
         units.append(mesh_radio.UNIT)
     # Last, because a radio that is given back may get the name under which another was planned.
+    release_radios(machine, request)
+    return units
+
+
+def release_radios(machine: Machine, request: WifiRequest) -> None:
     if request.access_point is False:
         access_point.uninstall(machine)
     if request.mesh_radio is False:
         mesh_radio.uninstall(machine)
-    return units
 
 
 def _saved_country(machine: Machine) -> str | None:

@@ -38,7 +38,7 @@ class PowerCut(BaseException):
 class FakeBoard(Machine):
     """`before` is called with each external command. Units in `broken` fail as soon as they start.
 
-    `outputs` has the output of further commands, by their text.
+    `outputs` has the output of further commands, by their text, and `connections` NetworkManager's by their UUID.
     """
 
     def __init__(self, root):
@@ -49,7 +49,7 @@ class FakeBoard(Machine):
         self.programs, self.enabled, self.running, self.broken = set(), set(), set(), set()
         self.starts, self.commands, self.is_healthy = Counter(), [], True
         self.before = lambda command: None
-        self.outputs = {}
+        self.outputs, self.connections = {}, {}
 
     def tapmesh(self, *arguments, code=0):
         """Run `tapmesh board`, and return all its output."""
@@ -95,6 +95,10 @@ class FakeBoard(Machine):
                 free = next(name for number in count() if (name := f"wlan{number}") not in self.interfaces())
                 self.path(f"/sys/class/net/{old}").rename(self.path(f"/sys/class/net/{new.replace('wlan%d', free)}"))
                 output = ""
+            case ("nmcli", "--get-values", "UUID,TYPE", *_):
+                output = "".join(f"{uuid}:{values['connection.type']}\n" for uuid, values in self.connections.items())
+            case ("nmcli", "--terse", *_, uuid):
+                output = "".join(f"{key}:{value}\n" for key, value in self.connections[uuid].items())
             case _:
                 output = self.outputs.get(" ".join(command))
         return subprocess.CompletedProcess(command, 0, output or "", "")

@@ -30,6 +30,7 @@ def board(tmp_path, device):
     board.programs = {*access_point.PACKAGES.values(), *mesh_radio.PACKAGES.values()}
     board.programs |= {"nmcli", "NetworkManager", "hostnamectl"}
     board.outputs["nmcli --get-values RUNNING general"] = "running\n"
+    board.write("/usr/share/zoneinfo/iso3166.tab", "#code\tname\nDE\tGermany\nGB\tBritain (UK)\n")
     board.add_interface("eth0", is_up=True)
     board.add_interface("wlan0", is_up=False, is_radio=True)
     shutil.copytree(device, board.device)
@@ -47,7 +48,7 @@ def add_adapter(board, name="wlan1"):
 
 
 def diagnose(board, other_settings=""):
-    board.outputs["NetworkManager --print-config"] = other_settings + board.read(links.FILE)
+    board.outputs["NetworkManager --print-config"] = f"[main]\n{other_settings}{board.read(links.FILE)}"
     return [(check.severity.value, check.found, check.todo) for check in check_links(board)]
 
 
@@ -79,23 +80,36 @@ def test_laptop_keeps_its_wifi_settings_and_gets_the_others_back(board):
 
 def test_laptop_with_a_boards_settings_gets_its_own_back_too(board):
     board.outputs["hostnamectl chassis"] = "laptop\n"
-    board.tapmesh("setup", "--nfc", "none", "--network-settings", "board")
+    add_adapter(board)
+    board.tapmesh("setup", "--nfc", "none", "--network-settings", "board", *MESH)
     assert links.RETRY_TIMER in board.enabled
     board.tapmesh("retire")
-    assert not board.path(links.FILE).exists() and not board.enabled
+    assert not board.path(links.FILE).exists() and not board.enabled and "wlan1" in board.interfaces()
 
 
 def test_doctor_names_what_overrides_the_settings(bar):
     assert diagnose(bar, "[connection]\nwifi.powersave=3\n")[0][0] == "ok"  # Printed first, but searched last.
     ((_, found, todo),) = diagnose(bar, "[connection-mine]\nmatch-device=type:wifi\nwifi.powersave=3\n")
     assert "power saving" in found and "remove wifi.powersave" in todo
-    fields = "connection.id,ipv4.dhcp-timeout,ipv6.ra-timeout,connection.autoconnect-retries,802-11-wireless.powersave"
-    bar.outputs["nmcli --get-values UUID connection show --active"] = "u1\n"
-    bar.outputs[f"nmcli --terse --fields {fields} connection show u1"] = (
-        "connection.id:Bar: 'A'\nipv4.dhcp-timeout:30\nipv6.ra-timeout:0\nconnection.autoconnect-retries:-1\n"
-    )
+    own = {"ipv4.dhcp-timeout": "30", "ipv6.ra-timeout": "0", "ipv6.method": "disabled"}
+    bar.connections = {"u1": {"connection.id": "Bar: A", "connection.type": "802-3-ethernet", **own}}
     ((_, found, todo),) = diagnose(bar)
-    assert "Bar: 'A' sets ipv4.dhcp-timeout" in found and todo.endswith("' ipv4.dhcp-timeout 0")
+    assert "Bar: A sets ipv4.dhcp-timeout, ipv6.method" in found
+    assert "'sudo nmcli connection modify u1 ipv4.dhcp-timeout 0 ipv6.method auto'" in todo
+
+
+def test_doctor_does_not_guess_at_settings_that_it_cannot_read(bar):
+    assert [check.found for check in check_links(bar)] == ["this user cannot read all of NetworkManager's settings"]
+
+
+def test_retired_board_gives_its_network_back_without_a_code(bar):
+    add_adapter(bar)
+    bar.tapmesh("setup", *WIFI, *MESH)
+    bar.tapmesh("retire")
+    undo = ("--network-settings", "none", "--no-access-point", "--no-mesh-radio")
+    assert "That is undone" in bar.tapmesh("setup", *undo, code=2)
+    assert not bar.enabled and bar.interfaces() == {"eth0", "wlan0", "wlan1"} and "phones" not in bar.settings
+    assert "=" not in "".join(path.read_text() for path in bar.path("/etc/NetworkManager/conf.d").iterdir())
 
 
 # -- The access point --------------------------------------------------------------------------------------------------
@@ -133,10 +147,9 @@ def test_access_point_does_not_take_the_only_link_unasked(bar):
 
 def test_access_point_keeps_its_radio_and_the_saved_network_takes_the_other(bar):
     add_adapter(bar)
-    bar.outputs["nmcli --get-values UUID,TYPE connection show"] = "u1:802-11-wireless\nu2:802-3-ethernet\n"
-    bar.outputs["nmcli --escape no --get-values connection.id,connection.interface-name connection show u1"] = (
-        "Venue\nwlan1\n"
-    )
+    bar.connections = {
+        "u1": {"connection.id": "Venue", "connection.type": "802-11-wireless", "connection.interface-name": "wlan1"}
+    }
     assert "'Venue' now uses any free adapter" in bar.tapmesh("setup", *WIFI, "--wifi-interface", "wlan0")
     link = bar.read("/etc/systemd/network/10-tapmesh-access-point.link")
     assert {"PermanentMACAddress=02:00:00:00:00:00", "Name=couriers0"} <= set(link.splitlines())
@@ -186,6 +199,7 @@ def test_upgrade_repairs_the_files_of_an_unplugged_access_point(bar):
     bar.tapmesh("repair")
     assert "ieee80211w" not in bar.read("/etc/hostapd/wlan0.conf") and "ssid=Old" in bar.read("/etc/hostapd/wlan0.conf")
     assert "PartOf=hostapd@wlan0.service" in bar.read(f"/etc/systemd/system/{DHCP}")
+    assert diagnose(bar)[-1][:2] == ("note", "its Wi-Fi adapter is missing")
 
 
 # -- The mesh ----------------------------------------------------------------------------------------------------------
@@ -212,6 +226,7 @@ def test_mesh_takes_the_capable_radio_and_shares_the_country(bar):
         ([*MESH, "--mesh-interface", "eth0"], "no free Wi-Fi adapter eth0"),
         ([*MESH, "--mesh-password", "short"], "8 to 63"),
         ([*MESH, "--interface", "127.0.0.1"], "would keep this device off the mesh"),
+        ([*MESH, "--wifi-country", "EN"], "no country has the code EN"),
         (MESH[:3], "needs --wifi-country"),
         (MESH[:1], "needs --mesh-password"),
         (MESH[1:], "need --mesh-radio"),
