@@ -50,13 +50,16 @@ def _check_network_manager(machine: Machine) -> Diagnosis:
 def _faults_of_defaults(machine: Machine, wanted: Mapping[str, Mapping[str, str]]) -> Iterator[tuple[str, str]]:
     """Yield each harm with its remedy. `wanted` has the settings that prevent each harm."""
     if not (sections := _default_sections(machine)):
-        yield "this user cannot read all of NetworkManager's settings", "run doctor as root to check them"
+        yield (
+            "this user cannot read all of NetworkManager's settings",
+            "to check them, run doctor with sudo, without -u",
+        )
         return
     set_up = f"run 'sudo tapmesh board setup --network-settings {'laptop' if machine.is_laptop() else 'board'}'"
     for harm, settings in wanted.items():
         if wrong := [key for key, value in settings.items() if not _applies_everywhere(sections, key, value)]:
             is_overridden = f"{wrong[0]}={settings[wrong[0]]}" in machine.read(links.FILE)
-            remove = f"remove {wrong[0]} from your own file: 'sudo grep -r {wrong[0]} /etc/NetworkManager' shows it"
+            remove = f"remove {wrong[0]} or stop-match from your files in /etc/NetworkManager, but keep tapmesh.conf"
             yield harm, remove if is_overridden else set_up
         elif harm == _GIVES_UP and not machine.unit_state(links.RETRY_TIMER).is_running and radios.radios(machine):
             yield harm, "run 'sudo tapmesh board setup'"
@@ -66,15 +69,17 @@ def _faults_of_connections(machine: Machine, harms: Container[str]) -> Iterator[
     """Check connections that are down too, because their own settings may be the reason."""
     for uuid, values in saved_connections(machine, ["ipv6.method", *_HARMFUL_OVERRIDES]).items():
         wrong = [
-            (key, unset, harm)
+            (key, unset)
             for key, (harmless, unset, harm) in _HARMFUL_OVERRIDES.items()
             if harm in harms and values.get(key, unset) not in {harmless, unset}
         ]
         if values.get("ipv6.method") == "disabled":
-            wrong.append(("ipv6.method", "auto", _LOSES_LINK))
+            wrong.append(("ipv6.method", "auto"))
         if wrong:
-            keys, unset = ", ".join(key for key, _, _ in wrong), " ".join(f"{key} {value}" for key, value, _ in wrong)
-            found = f"{wrong[0][2]}: the connection {printable(values['connection.id'])} sets {keys}"
+            keys, unset = ", ".join(key for key, _ in wrong), " ".join(f"{key} {value}" for key, value in wrong)
+            found = (
+                f"the connection {printable(values['connection.id'])} ({uuid[:8]}) can drop out because of its {keys}"
+            )
             yield found, f"run 'sudo nmcli connection modify {uuid} {unset}', and reconnect"
 
 
@@ -87,8 +92,8 @@ def _default_sections(machine: Machine) -> list[Mapping[str, str]]:
 
 
 def _applies_everywhere(sections: list[Mapping[str, str]], key: str, value: str) -> bool:
-    for section in (section for section in sections if key in section):
-        if section[key] != value:
+    for section in (one for one in sections if key in one or one.get("stop-match") in {"yes", "true"}):
+        if section.get(key) != value:
             return False
         if "match-device" not in section:
             return True

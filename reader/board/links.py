@@ -6,6 +6,7 @@ laptop is somebody's own computer, so it gets only the setting that syncing need
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from enum import Enum
 from typing import Final
@@ -19,6 +20,9 @@ _RETRY_SERVICE: Final = "tapmesh-wifi-retry.service"
 _FOREVER: Final = "2147483647"
 _HEADER: Final = "# Written by 'tapmesh board setup --network-settings {}'.\n"
 _SECTION: Final = "connection-tapmesh"
+_WAITING_LINK: Final = re.compile(r"([^:]+):(ethernet:disconnected|(ethernet|wifi):connecting)")
+_RECONNECT_S: Final = "8"
+"""Enough to get a link-local address. Without DHCP, nmcli would wait for ever."""
 
 KEEP_LINKS: Final[Mapping[str, str]] = {"ipv4.dhcp-timeout": _FOREVER, "ipv6.ra-timeout": _FOREVER}
 RETRY_WIFI: Final[Mapping[str, str]] = {"autoconnect-retries-default": "0"}
@@ -58,7 +62,7 @@ def profile_of(machine: Machine) -> Profile:
 
 
 def install(machine: Machine, profile: Profile | None = None) -> None:
-    """Write the settings of a profile, and report a change. No link is interrupted."""
+    """Write the settings of a profile, and report a change. A link that has its addresses is not interrupted."""
     if not machine.has_program("nmcli"):
         return
     profile = profile or profile_of(machine)
@@ -74,12 +78,22 @@ def install(machine: Machine, profile: Profile | None = None) -> None:
             machine.systemctl("daemon-reload")
             machine.run("nmcli", "general", "reload", "conf")
             machine.say(_REPORTS[profile])
+            if profile is not Profile.NONE:
+                _restart_waiting_links(machine)
     if profile is not Profile.BOARD:
         machine.disable([RETRY_TIMER])
         return
     machine.start(RETRY_TIMER)
     for radio in radios.radios(machine):  # NetworkManager does it only when it connects.
         machine.run_optional("iw", "dev", radio, "set", "power_save", "off")
+
+
+def _restart_waiting_links(machine: Machine) -> None:
+    """A link that is waiting for DHCP still has the old timeout, and one that has given up would rest for minutes."""
+    for line in machine.run("nmcli", "--get-values", "DEVICE,TYPE,STATE", "device", "status").stdout.splitlines():
+        if waiting := _WAITING_LINK.match(line):
+            machine.say(f"Restarting {waiting[1]}, which has no address from a DHCP server.")
+            machine.run("nmcli", "--wait", _RECONNECT_S, "device", "connect", waiting[1])
 
 
 def restore_laptop(machine: Machine) -> None:

@@ -103,7 +103,7 @@ class Machine:
         return shutil.which(name, path=_SYSTEM_PATH) is not None
 
     def run(self, *command: str) -> subprocess.CompletedProcess[str]:
-        environment = {**os.environ, "PATH": _SYSTEM_PATH}
+        environment = {**os.environ, "PATH": _SYSTEM_PATH, "LC_ALL": "C.UTF-8"}  # Some output is parsed.
         return subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment, check=False
         )

@@ -71,12 +71,14 @@ def set_up(machine: Machine, request: SetupRequest) -> bool:
 
 def _give_network_back(machine: Machine, device: BoardDevice, request: SetupRequest) -> None:
     """Undo the network settings that a retired board has kept for its next event."""
-    if request.network_settings is links.Profile.NONE:
-        links.install(machine, links.Profile.NONE)
+    if request.network_settings is not None:
+        links.install(machine, request.network_settings)
     release_radios(machine, request.wifi)
     if request.wifi.access_point is False and "phones" in (saved := device.saved_settings()):
         machine.write(BOARD_SETTINGS, plan.render_settings(plan.apply_changes(saved, {"phones": None})))
-    machine.say(f"That is undone. NOT READY: this board is not enrolled. For an event, run '{_REPEAT} CODE'.")
+    machine.say(
+        f"NOT READY: this board is not enrolled, so only its network options were applied. Next: {_REPEAT} CODE"
+    )
 
 
 class _Setup:

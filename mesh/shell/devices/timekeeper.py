@@ -48,8 +48,8 @@ class Timekeeper:
         """The last reading of the machine's clock, which reveals a step by another program."""
         self._stepping = trio.Lock()
         self._retry_at_s = 0.0
-        self._may_overrule = True
-        """Only once, or an office and a ledger whose clocks differ would overrule each other for ever."""
+        self._may_overrule = Role.MANAGER in roles
+        """Only once, or two offices whose clocks differ would overrule each other for ever."""
 
     def on_peer_clock(self, message: Clock) -> None:
         if message.source in _ORIGINS and is_plausible(message.unix_ms):

@@ -67,6 +67,16 @@ def test_board_gets_the_settings_once_and_can_decline_them(board):
     assert "loses every address" in diagnose(board)[0][1]
 
 
+def test_only_links_without_a_lease_are_restarted(board):
+    board.outputs["nmcli --get-values DEVICE,TYPE,STATE device status"] = (
+        "eth0:ethernet:connected\neth1:ethernet:disconnected\neth2:ethernet:unavailable\n"
+        "wlan0:wifi:connecting (getting IP configuration)\nwlan1:wifi:disconnected\n"
+    )
+    board.tapmesh("setup", "--nfc", "none")
+    board.tapmesh("setup")
+    assert [line.split()[-1] for line in board.commands if "device connect" in line] == ["eth1", "wlan0"]
+
+
 def test_laptop_keeps_its_wifi_settings_and_gets_the_others_back(board):
     board.outputs["hostnamectl chassis"] = "laptop\n"
     assert "retire' undoes this" in board.tapmesh("setup", "--nfc", "none")
@@ -91,10 +101,11 @@ def test_doctor_names_what_overrides_the_settings(bar):
     assert diagnose(bar, "[connection]\nwifi.powersave=3\n")[0][0] == "ok"  # Printed first, but searched last.
     ((_, found, todo),) = diagnose(bar, "[connection-mine]\nmatch-device=type:wifi\nwifi.powersave=3\n")
     assert "power saving" in found and "remove wifi.powersave" in todo
+    assert diagnose(bar, "[connection-mine]\nmatch-device=type:ethernet\nstop-match=yes\n")[0][0] == "note"
     own = {"ipv4.dhcp-timeout": "30", "ipv6.ra-timeout": "0", "ipv6.method": "disabled"}
     bar.connections = {"u1": {"connection.id": "Bar: A", "connection.type": "802-3-ethernet", **own}}
     ((_, found, todo),) = diagnose(bar)
-    assert "Bar: A sets ipv4.dhcp-timeout, ipv6.method" in found
+    assert "Bar: A (u1) can drop out because of its ipv4.dhcp-timeout, ipv6.method" in found
     assert "'sudo nmcli connection modify u1 ipv4.dhcp-timeout 0 ipv6.method auto'" in todo
 
 
@@ -107,7 +118,7 @@ def test_retired_board_gives_its_network_back_without_a_code(bar):
     bar.tapmesh("setup", *WIFI, *MESH)
     bar.tapmesh("retire")
     undo = ("--network-settings", "none", "--no-access-point", "--no-mesh-radio")
-    assert "That is undone" in bar.tapmesh("setup", *undo, code=2)
+    assert "only its network options were applied" in bar.tapmesh("setup", *undo, code=2)
     assert not bar.enabled and bar.interfaces() == {"eth0", "wlan0", "wlan1"} and "phones" not in bar.settings
     assert "=" not in "".join(path.read_text() for path in bar.path("/etc/NetworkManager/conf.d").iterdir())
 

@@ -22,8 +22,8 @@ class Site:
         self._directory, self._nursery, self._venue = directory, nursery, Venue()
         self._polled = trio.lowlevel.ParkingLot()
 
-    async def laptop(self, error_ms=0, *peers, name="laptop"):
-        return await self._nursery.start(self._run, ClockMachine(error_ms, is_pc=True), name, Role.SETTLEMENT, peers)
+    async def laptop(self, error_ms=0, *peers, name="laptop", role=Role.MANAGER):
+        return await self._nursery.start(self._run, ClockMachine(error_ms, is_pc=True), name, role, peers)
 
     async def board(self, name, error_ms, *peers, role=Role.READER):
         return await self._nursery.start(self._run, ClockMachine(error_ms), name, role, peers)
@@ -112,10 +112,21 @@ async def test_boards_follow_a_laptop_that_was_set_back_while_its_program_did_no
         await site.until_off_by(0, bar)
 
 
+async def test_ledger_with_a_slow_clock_does_not_overrule_the_office(open_site):
+    async with open_site() as site:
+        bar = await site.board("bar", -DAY, await site.laptop())
+        await site.until_off_by(0, bar)
+        ledger = await site.laptop(-3 * HOUR, bar, name="ledger", role=Role.SETTLEMENT)
+        await site.until(ledger.keeper.alerts)
+        for _ in range(20):
+            await site._polled.park()
+        assert ledger.keeper.alerts() and (bar.steps, ledger.keeper.known.revision) == (1, 0)
+
+
 async def test_two_office_machines_that_disagree_stop_overruling_each_other(open_site):
     async with open_site() as site:
         first = await site.laptop(2 * HOUR)
-        second = await site.laptop(0, first, name="ledger")
+        second = await site.laptop(0, first, name="second")
         await site.until(lambda: first.keeper.known.revision == second.keeper.known.revision == 2)
         for _ in range(20):
             await site._polled.park()
