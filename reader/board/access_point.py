@@ -31,6 +31,8 @@ _HOSTAPD_DROP_IN: Final = """\
 # Written by 'tapmesh board setup'. A Raspberry Pi blocks its radio until a country is set, which hostapd does.
 [Unit]
 After=NetworkManager.service systemd-rfkill.service
+# Started before its radio, hostapd can be stopped for good just as the radio appears.
+After=sys-subsystem-net-devices-%i.device
 StartLimitIntervalSec=0
 
 [Service]

@@ -83,6 +83,8 @@ def install(machine, archive, device):
     machine.path("/etc/tapmesh").mkdir(exist_ok=True)
     machine.path("/etc/tapmesh/device.toml").write_text("json = true\n")
     machine.path("/etc/modules-load.d/radios.conf").write_text("mac80211_hwsim\n")
+    (drop_ins := machine.path("/etc/systemd/system/systemd-modules-load.service.d")).mkdir()
+    (drop_ins / "slow.conf").write_text("[Service]\nTimeoutSec=infinity\n")  # Without KVM, it can take minutes.
 
 
 def hand_out_radios(board):
