@@ -25,7 +25,7 @@ ADDRESSES = [f"02:00:00:00:{radio:02}:00" for radio in range(7)]
 BAR_B, BAR_C, PHONE, ROUTER = GUESTS = ("bar-b", "bar-c", "phone", "router")
 """The namespaces of the last four radios."""
 SETUP = (
-    "tapmesh board setup --nfc none --wifi-country de"
+    "tapmesh board setup --nfc none --wifi-country de --mesh-interface wlan1 --wifi-interface wlan2"
     " --mesh-radio --mesh-password 'the \"mesh\" #secret' --access-point --wifi-password 'for couriers'"
 )
 READER = "tapmesh-reader@device"
