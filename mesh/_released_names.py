@@ -541,6 +541,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Disagreeing": "InconsistentWristband",
         "Shown": "ValidWristband",
         "Unreadable": "UnreadableWristband",
+        "card_id": "mesh.core.wristband_id:card_id",
         "check_room": "check_capacity",
     },
     "reader.chips.emulator": {"Answer": "EmulatorResponse", "Pace": "ChipPace", "activated": "activate_chip"},
@@ -553,7 +554,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "LINE_S": "SERIAL_TIMEOUT_S",
         "own_line": "open_exclusive_tty",
     },
-    "reader.chips.profile": {"CardOfEvent": "WristbandContext", "Found": "DetectedChip"},
+    "reader.chips.profile": {
+        "CardOfEvent": "WristbandContext",
+        "Found": "DetectedChip",
+        "KEYED_SERIAL": "mesh.core.wristband_id:KEYED_SERIAL",
+    },
     "reader.chips.radio": {"RadioAt": "LazyRadio"},
     "reader.chips.timing": {"Cost": "ExchangeTime"},
 }

@@ -21,8 +21,6 @@ rules apply, but with one shared key there are no unknown writers and nothing ne
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -142,16 +140,6 @@ class UnreadableWristband:
 
 
 CardView: TypeAlias = BlankWristband | ValidWristband | InconsistentWristband | UnreadableWristband
-
-
-def card_id(card_id_key: bytes, uid: bytes, serial: bytes) -> bytes:
-    """Derive a chip's 8-byte wristband id. The id is keyed per event, so serial numbers never leave the reader.
-
-    `uid` is the anticollision identifier, empty if the chip randomises it. `serial` is the applet's serial number,
-    empty if the chip has no applet.
-    """
-    message = bytes([len(uid)]) + uid + serial
-    return hmac.new(card_id_key, b"tapmesh/card-id/1" + message, hashlib.sha256).digest()[:8]
 
 
 def seal(record: WristbandRecord, signer: StatementSigner, card_mac_key: bytes | None = None) -> bytes:

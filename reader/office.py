@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from mesh.core.chip_keys import ChipKeys
+from mesh.core.wristband_id import card_id
 from mesh.entries.wristband_record import record_hash
 from mesh.office.chip_keys import office_keys
 from mesh.office.key_rollout import KeysRefused
@@ -21,7 +22,7 @@ from mesh.shell.service.night import open_holdings
 from mesh.views.config.document import VenueConfig
 from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.number import wristband_number
-from reader.card import BlankWristband, ValidWristband, card_id, read_card
+from reader.card import BlankWristband, ValidWristband, read_card
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused
 from reader.tap.venue_views import venue_terms

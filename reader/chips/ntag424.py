@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import Final
 
 from mesh.core.chip_keys import ADMIN_KEY, GENERATIONS, KEY_NUMBERS, ChipKeys
+from mesh.core.wristband_id import KEYED_SERIAL
 from mesh.entries.wristband_record import RECORD_BYTES, BadWristbandRecord, WristbandRecord, decode_record
 from mesh.messages import _
 from reader.card import BLANK_SLOT
@@ -33,7 +34,7 @@ from reader.chips.ntag424_layout import (
     shorten,
 )
 from reader.chips.ntag424_link import Ntag424Link
-from reader.chips.profile import KEYED_SERIAL, READ_LOCKED, ChipIdentity, ChipObstacle, ChipRefused, WristbandContext
+from reader.chips.profile import READ_LOCKED, ChipIdentity, ChipObstacle, ChipRefused, WristbandContext
 from reader.chips.secure_messaging import diversify
 
 UID_BYTES: Final = 7

@@ -10,8 +10,6 @@ from mesh.core.chip_keys import ChipKeys
 from mesh.errors import LocalError, PeerError
 from mesh.messages import _
 
-KEYED_SERIAL: Final = b"keyed"
-"""The `serial` of a keyed wristband. No chip can choose it, because the emulator's serial numbers have 8 bytes."""
 READ_LOCKED: Final = _("use another wristband: this one is locked and cannot be read")
 
 

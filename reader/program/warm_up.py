@@ -13,20 +13,13 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Lane, Operation, Role
+from mesh.core.wristband_id import KEYED_SERIAL, card_id
 from mesh.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord, key_id
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from reader.card import BLANK_SLOT, FIRST_SEQ, card_id, seal
-from reader.chips.profile import (
-    KEYED_SERIAL,
-    Antenna,
-    ChipIdentity,
-    ChipProfile,
-    DetectedChip,
-    SealKind,
-    WristbandContext,
-)
+from reader.card import BLANK_SLOT, FIRST_SEQ, seal
+from reader.chips.profile import Antenna, ChipIdentity, ChipProfile, DetectedChip, SealKind, WristbandContext
 from reader.orders.intent import NO_SALES, OpenIntent
 from reader.program.tap_loop import TapLoop
 from reader.tap.commands import Command, NewOrder

@@ -10,9 +10,10 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
+from mesh.core.wristband_id import KEYED_SERIAL
 from reader.card import BLANK_SLOT
 from reader.chips.ntag424 import Ntag424Chip
-from reader.chips.profile import KEYED_SERIAL, ChipIdentity, ChipObstacle, ChipProfile
+from reader.chips.profile import ChipIdentity, ChipObstacle, ChipProfile
 from reader.tap.checkout import Checkout
 from reader.tap.events import WristbandRead
 from reader.tap.ports import TapVenue

@@ -14,6 +14,7 @@ from mesh.core.chip_keys import ChipKeys
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
+from mesh.core.wristband_id import card_id
 from mesh.entries.card_refund import CardRefund
 from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
@@ -25,7 +26,7 @@ from mesh.views.wristbands.adjustments import credited_top_ups
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.replacements import held_back_minor
 from mesh.views.wristbands.standing import WristbandStanding
-from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, card_id, read_card
+from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, read_card
 from reader.tap.ports import TapVenue
 from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, unsettled_debits, usable_after
 from reader.wristbands.authorisation import PresentedWristband

@@ -4,8 +4,9 @@ from contextlib import closing
 
 import pytest
 
+from mesh.core.wristband_id import KEYED_SERIAL
 from reader.chips.image import load_image
-from reader.chips.profile import KEYED_SERIAL, ChipLost
+from reader.chips.profile import ChipLost
 from reader.chips.radio import open_radio
 from reader.wristbands.provisioning import personalise_wristband
 from tests.support.hardware.chips import KEYS

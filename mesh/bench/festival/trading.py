@@ -11,6 +11,7 @@ from mesh.bench.festival.drawers import Drawers
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.venue import CUP, PRODUCTS, Venue
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.wristband_id import card_id
 from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import NONCE_BYTES, ON_SITE, LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
@@ -20,7 +21,6 @@ from mesh.limits import LATENCY_ENTRY_S_MAX, LATENCY_TAPS_PER_ENTRY
 from mesh.views.register.vat import net_amounts
 from mesh.views.register.voucher_number import make_voucher_number
 from mesh.views.wristbands.evidence import make_proof
-from reader.card import card_id
 from reader.chips.image import blank_image
 from reader.payments.refunds import negate_line
 

@@ -9,6 +9,7 @@ from typing import Final, TypeGuard
 
 import trio
 
+from mesh.core.wristband_id import card_id
 from mesh.entries.wristband_record import parent_field, record_hash
 from mesh.testing.shell import invariants
 from mesh.testing.shell.checkout import EmulatedWristband
@@ -17,7 +18,7 @@ from mesh.testing.shell.invariants import require
 from mesh.testing.shell.people import VisitResult, present, sale, visit
 from mesh.testing.shell.transport import MemoryNetwork
 from mesh.testing.virtual.trace import Trace
-from reader.card import SlotState, card_id, open_slot
+from reader.card import SlotState, open_slot
 from reader.tap.events import Balance, Red, Screen
 from reader.wristbands.authorisation import DeclineReason
 

@@ -14,12 +14,12 @@ import trio
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Operation
+from mesh.core.wristband_id import card_id
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband
 from mesh.testing.venue_sim.cash_drawer import SimCashDrawer, awaits_serving, reconcile_register
-from reader.card import card_id
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import split_intent_rows

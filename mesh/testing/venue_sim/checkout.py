@@ -13,13 +13,14 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.wristband_id import card_id
 from mesh.entries.sale import NONCE_BYTES, Order, OrderLine
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.testing.venue_sim.card_terminal import ChargeResponse, SimCardTerminal
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.wristband import SimWristband
 from mesh.testing.virtual.store import MemoryStore
-from reader.card import BLANK_SLOT, card_id
+from reader.card import BLANK_SLOT
 from reader.orders.intent import Intent, OpenIntent, decode_open_intents, new_basket, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import split_intent_rows

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from reader.card import BLANK_SLOT, card_id
+from mesh.core.wristband_id import card_id
+from reader.card import BLANK_SLOT
 
 CARD_ID_KEY: Final = bytes(16)
 """The key with which every simulated venue derives wristband ids from chip serial numbers."""

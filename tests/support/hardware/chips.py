@@ -4,13 +4,14 @@ from dataclasses import dataclass, field, replace
 
 from mesh.core.chip_keys import KEY_NUMBERS, ChipKeys
 from mesh.core.kinds import Role
+from mesh.core.wristband_id import KEYED_SERIAL
 from mesh.entries.wristband_record import PACKED_VERSION, key_id
 from reader.card import BlankWristband, ValidWristband, next_record, read_card, seal
 from reader.chips.emulator import activate_chip
 from reader.chips.image import CardImage
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.ntag424 import Ntag424Chip
-from reader.chips.profile import KEYED_SERIAL, ChipIdentity, ChipLost, WristbandContext
+from reader.chips.profile import ChipIdentity, ChipLost, WristbandContext
 from reader.chips.timing import LAYOUTS
 from tests.support.factory import Venue
 from tests.support.register.checkout import EUR, MAC_KEY

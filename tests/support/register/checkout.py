@@ -22,6 +22,7 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.online_check import CheckRequest
+from mesh.core.wristband_id import card_id
 from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, expand, pack
 from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.supplement import Supplement, decode_supplement
@@ -33,7 +34,7 @@ from mesh.views.register.vouchers import Redemption, VouchersView
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from mesh.views.wristbands.view import WristbandsView
-from reader.card import BLANK_SLOT, card_id, seal
+from reader.card import BLANK_SLOT, seal
 from reader.orders.intent import Basket, IntentDraft, OpenIntent, SalesState, decode_open_intents
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder, split_intent_rows

@@ -12,10 +12,10 @@ from dataclasses import replace
 import pytest
 from click.testing import CliRunner
 
+from mesh.core.wristband_id import card_id
 from mesh.entries.packed_record import derive_chip_password, expand
 from mesh.entries.wristband_record import NO_PARENT, WristbandRecord
 from reader import cli
-from reader.card import card_id
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
 from reader.chips.link import ChipLink, open_driver
