@@ -140,8 +140,11 @@ OPEN_INTENTS_MAX: Final = 1024
 UNFINISHED_PER_END_MAX: Final = 512
 """Unresolved taps per END entry. A reader may write several entries at shutdown."""
 CLAIM_LIST_BYTES_MAX: Final = 8 * 1024 * 1024
+CODE_LIST_BYTES_MAX: Final = 16 * 1024 * 1024
 TABLE_ROWS_MAX: Final = 20_000
 """Non-empty rows in a list's CSV file or worksheet, including those that are skipped."""
+WRISTBAND_ROWS_MAX: Final = 150_000
+"""The same, in a CSV file with a row for each wristband."""
 TABLE_COLUMNS_MAX: Final = 1024
 TABLE_CELLS_MAX: Final = 500_000
 WORKBOOK_ROWS_MAX: Final = 5_000
@@ -484,7 +487,10 @@ GUEST_PAGE_ADDRESS_CHARS_MAX: Final = 100
 PAYEE_NAME_CHARS_MAX: Final = 70
 """The limit in a SEPA credit transfer."""
 PAYEE_ADDRESS_CHARS_MAX: Final = 140
-SEALED_CLAIM_BYTES_MAX: Final = 1024
+PAYEE_ACCOUNT_CHARS_MAX: Final = 50
+"""An account number outside SEPA, with its separators."""
+EMAIL_BYTES_MAX: Final = 254
+SEALED_CLAIM_BYTES_MAX: Final = 1400
 CLAIMS_PER_REQUEST_MAX: Final = 400
 """Claims that the office fetches or erases at once. Their ids fit in `GUEST_REQUEST_BYTES_MAX`."""
 CLAIMS_PER_WRISTBAND_MAX: Final = 5

@@ -85,6 +85,20 @@ SYNONYMS: Final = {
     "address": "postal address, anschrift, adresse, adresse postale, adres, dirección, indirizzo",
     "donation": "donate, donated, spende, spenden, don, faire un don, donatie",
     "attempt": "versuch, tentative",
+    "email": "email address, e-mail adresse, mail, mailadresse, adresse e-mail, adresse mail, courriel, e-mailadres",
+    # Returned transfers
+    "payment id": """end-to-end id, end-to-end reference, end-to-end, e2e id, e2e reference, eref, end-to-end-referenz,
+        ende-zu-ende-referenz, kundenreferenz, référence de bout en bout, payment, reference, referenz, id,
+        verwendungszweck, description, libellé""",
+    "amount": "betrag, umsatz, montant, bedrag, importe, importo",
+    "debit": "debit amount, paid out, soll, belastung",
+    "direction": "credit/debit, debit/credit, soll/haben, soll/haben-kennzeichen, s/h, sens, af bij",
+    # Suppliers' lists of wristbands
+    "uid": """chip uid, nfc uid, tag uid, rfid uid, uid hex, hex uid, uid dec, uid decimal, dec uid, uid reversed,
+        uid lsb, uid msb, chip id, tag id, nfc id, rfid, csn, chip, chip serial number, chipnummer, chip uid hex""",
+    "code": """printed code, print code, wristband code, access code, refund code, claim code, security code,
+        random code, qr code, qr, barcode, pin, password, aufdruck, gedruckter code, zugangscode, code imprimé,
+        code d'accès, printed number, print, laser code, laser number, serial number, serial, seriennummer""",
 }
 """Other headings for each column, most specific first. Case, accents, spaces and punctuation do not matter."""
 

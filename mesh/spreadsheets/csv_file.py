@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
+from mesh.limits import TABLE_ROWS_MAX
 from mesh.spreadsheets.grid import BadSheet, Grid, Row, check_size, filled_rows
 
 SEPARATORS: Final = ",;\t|"
@@ -35,12 +36,12 @@ def sample_grids(text: str) -> dict[str, Grid]:
     return grids
 
 
-def read_csv(text: str, separator: str) -> Grid:
+def read_csv(text: str, separator: str, rows_max: int = TABLE_ROWS_MAX) -> Grid:
     """Split the whole text, or raise `BadSheet`."""
     text = _without_padding(text)
-    check_size(max(text.count("\n"), text.count("\r")) // _LINES_PER_ROW_MAX, 0)
+    check_size(max(text.count("\n"), text.count("\r")) // _LINES_PER_ROW_MAX, 0, rows_max)
     spreadsheet_rows: dict[int, int] = {}
-    rows = filled_rows(_records(text, separator, spreadsheet_rows))
+    rows = filled_rows(_records(text, separator, spreadsheet_rows), rows_max)
     if separator == "|":
         rows = [row for row in rows if not _MARKDOWN_RULE.fullmatch("".join(row[1]))]
     if '="' in text:

@@ -80,7 +80,7 @@ class Grid:
         return f"{self.unit} {line}" if self.row(line) == line else f"row {self.row(line)} (line {line})"
 
 
-def filled_rows(rows: Iterable[Row]) -> list[Row]:
+def filled_rows(rows: Iterable[Row], rows_max: int = TABLE_ROWS_MAX) -> list[Row]:
     """Collect the non-empty rows. Raises `BadSheet` as soon as they exceed a size limit."""
     kept: list[Row] = []
     cell_count = 0
@@ -91,16 +91,16 @@ def filled_rows(rows: Iterable[Row]) -> list[Row]:
             raise BadSheet(f"the list has too many columns; the limit is {TABLE_COLUMNS_MAX}")
         kept.append((line, cells[:TABLE_COLUMNS_MAX]))
         cell_count += len(kept[-1][1])
-        check_size(len(kept), cell_count)
+        check_size(len(kept), cell_count, rows_max)
     return kept
 
 
-def check_size(row_count: int, cell_count: int) -> None:
-    """Raise `BadSheet` if a table is too large to be a list."""
-    if row_count > TABLE_ROWS_MAX:
-        raise BadSheet(f"the file has more than {TABLE_ROWS_MAX} rows, which is over the limit for any list")
-    if cell_count > TABLE_CELLS_MAX:
-        raise BadSheet(f"the file has more than {TABLE_CELLS_MAX} cells, which is over the limit for any list")
+def check_size(row_count: int, cell_count: int, rows_max: int = TABLE_ROWS_MAX) -> None:
+    """Raise `BadSheet` if a table is too large to be a list. One that may have more rows may have more cells too."""
+    if row_count > rows_max:
+        raise BadSheet(f"the file has more than {rows_max} rows, which is over the limit for this list")
+    if cell_count > (cells_max := TABLE_CELLS_MAX * rows_max // TABLE_ROWS_MAX):
+        raise BadSheet(f"the file has more than {cells_max} cells, which is over the limit for this list")
 
 
 def cell_at(cells: Sequence[str], index: int) -> str:

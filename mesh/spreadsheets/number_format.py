@@ -32,6 +32,8 @@ _COMPARISONS: Final = {
     "=": operator.eq,
 }
 _DATE_TOKEN: Final = re.compile(r"(?i)[dmyhs]|\[[hms]+\]")
+SPREADSHEET_DIGITS: Final = 15
+"""Spreadsheets replace any further digits of a number with zeros."""
 _FORMAT_CHARS_MAX: Final = 255
 """Excel's limit."""
 _SIGNS: Final = re.compile("[-()\u2013\u2014\u2212]")
@@ -65,10 +67,10 @@ class _Style:
 def format_number(value: float) -> str:
     """Format a cell's number without exponent and without the noise of binary arithmetic.
 
-    >>> format_number(0.1 + 0.2), format_number(240.0)
-    ('0.3', '240')
+    >>> format_number(0.1 + 0.2), format_number(240.0), format_number(123456789012345.0)
+    ('0.3', '240', '123456789012345')
     """
-    return format(Decimal(f"{value:.13g}"), "f")
+    return format(Decimal(f"{value:.{SPREADSHEET_DIGITS if value % 1 == 0 else 13}g}"), "f")
 
 
 def show_by_code(value: float, code: str) -> Shown | None:

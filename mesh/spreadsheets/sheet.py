@@ -11,6 +11,7 @@ from typing import Final
 
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_list
+from mesh.limits import TABLE_ROWS_MAX
 from mesh.spreadsheets.columns import match_columns
 from mesh.spreadsheets.csv_file import SEPARATORS, read_csv, sample_grids
 from mesh.spreadsheets.encoding import decode_list, repair_accents, repair_grid
@@ -117,11 +118,18 @@ def read_sheet(data: bytes, known: Sequence[str], required: Sequence[str], *, no
 
 
 def find_table(
-    data: bytes | Grid, known: Sequence[str], required: Sequence[str], note: Note, auxiliary: Sequence[str] = ()
+    data: bytes | Grid,
+    known: Sequence[str],
+    required: Sequence[str],
+    note: Note,
+    auxiliary: Sequence[str] = (),
+    *,
+    rows_max: int = TABLE_ROWS_MAX,
 ) -> Sheet:
     """Like :func:`read_sheet`, but leave :meth:`Sheet.note_columns` to the caller.
 
     `auxiliary` columns occur only in other systems' exports. They are matched, but not checked for typos or ties.
+    `rows_max` applies to CSV files.
     """
     search = _HeaderSearch(known, required, auxiliary)
     if isinstance(data, Grid):
@@ -129,7 +137,7 @@ def find_table(
     elif is_workbook(data):
         grid = _pick_worksheet([repair_grid(one, note) for one in read_workbook(data, note)], search, note)
     else:
-        grid = repair_grid(_split_text(decode_list(data, note), search, note), note)
+        grid = repair_grid(_split_text(decode_list(data, note), search, note, rows_max), note)
     if not grid.rows:
         raise BadSheet(format_problems([f"{grid.place(1)}: missing column {name!r}" for name in required or known[:1]]))
     position = search.position(grid)
@@ -236,11 +244,11 @@ class _HeaderSearch:
                 )
 
 
-def _split_text(text: str, search: _HeaderSearch, note: Note) -> Grid:
+def _split_text(text: str, search: _HeaderSearch, note: Note, rows_max: int) -> Grid:
     """Split CSV text with the separator that yields the best header."""
     text = repair_accents(text, note)
     samples = sample_grids(text)
-    return read_csv(text, max(samples, key=lambda separator: search.score(samples[separator])))
+    return read_csv(text, max(samples, key=lambda separator: search.score(samples[separator])), rows_max)
 
 
 def _pick_worksheet(grids: Sequence[Grid], search: _HeaderSearch, note: Note) -> Grid:

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from mesh.limits import WORKBOOK_PARTS_MAX, WORKBOOK_XML_BYTES_MAX
-from mesh.spreadsheets.grid import BadSheet, Grid, Note, check_size, filled_rows
-from mesh.spreadsheets.number_format import format_number
+from mesh.spreadsheets.grid import BadSheet, CellProblem, Grid, Note, check_size, filled_rows
+from mesh.spreadsheets.number_format import SPREADSHEET_DIGITS, format_number
 from mesh.spreadsheets.workbook_xml import ODS_CONTENT, XLSX_WORKBOOK, Layout, survey_ods, survey_xlsx
 
 _ZIP: Final = b"PK\x03\x04"
@@ -19,6 +19,10 @@ _COMPOUND_FILE: Final = bytes.fromhex("d0cf11e0a1b11ae1")
 """The container of .xls files, and of .xlsx files with a password."""
 _PROTECTED: Final = "the workbook is protected by a password: save a copy without one"
 _DAMAGED: Final = "the workbook is damaged or incomplete: open it in the spreadsheet and save it again"
+_TOO_MANY_DIGITS: Final = CellProblem(
+    f"a spreadsheet keeps only {SPREADSHEET_DIGITS} digits of the number",
+    "format the column as text, and enter it again",
+)
 _DAMAGE: Final = (
     zipfile.BadZipFile,
     zlib.error,
@@ -127,6 +131,13 @@ def _grid(name: str, values: Sequence[Sequence[object]], layout: Layout) -> Grid
     _fill_merged(rows, layout)
     filled = filled_rows((row + 1, cells) for row, cells in sorted(rows.items()))
     problems = {(row + 1, column): shown.problem for (row, column), shown in layout.shown.items() if shown.problem}
+    problems |= {
+        (row + 1, column): _TOO_MANY_DIGITS
+        for row in rows
+        if row < len(values)
+        for column, value in enumerate(values[row])
+        if isinstance(value, float) and abs(value) >= 10**SPREADSHEET_DIGITS
+    }
     return Grid(filled, unit="row", name=name, hidden=frozenset(row + 1 for row in layout.hidden), problems=problems)
 
 

@@ -80,7 +80,7 @@ class _Budget:
         if self._rows > WORKBOOK_ROWS_MAX or self._cells > WORKBOOK_CELLS_MAX:
             raise BadSheet(
                 f"the workbook is too large; the limit is {WORKBOOK_ROWS_MAX} rows and {WORKBOOK_CELLS_MAX} filled "
-                "cells in all its sheets, so copy the list to a new workbook"
+                "cells in all its sheets, so copy the list to a new workbook, or save it as CSV"
             )
         if self._area > WORKBOOK_CELLS_MAX * _SPARSE_FACTOR:
             raise BadSheet(
