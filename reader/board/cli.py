@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import click
@@ -120,6 +121,28 @@ def setup(machine: Machine, /, code: tuple[str, ...], at: Endpoint | None, nfc: 
         is_ready = set_up(machine, request)
     if not is_ready:
         raise click.exceptions.Exit(EXIT_LOCAL)
+
+
+@board.command("guest-page")
+@click.argument("settings", type=click.Path(path_type=Path, dir_okay=False, resolve_path=True))
+@click.option(
+    "--domain", metavar="HOST", help="Also set up nginx for this host name, with its certificate from certbot."
+)
+@click.option("--ledger", metavar="URL", help="The ledger's PostgreSQL address [default: this machine's own ledger].")
+@click.pass_obj
+def guest_page(machine: Machine, settings: Path, domain: str | None, ledger: str | None) -> None:
+    """Run the guest page beside this machine's ledger, now and at every boot.
+
+    SETTINGS is the file from 'tapmesh guest-page settings' or from the office's Settings page.
+
+    \b
+    Examples:
+      sudo tapmesh board guest-page guest-page.json --domain balance.example.org
+    """
+    from reader.board.guest_page import set_up  # noqa: PLC0415 - keeps --help fast
+
+    with exit_on_error():
+        set_up(machine, settings, domain and domain.lower(), ledger)
 
 
 @board.command()

@@ -6,6 +6,7 @@ import fcntl
 import os
 import pwd
 import shutil
+import socket
 import subprocess
 import sys
 import sysconfig
@@ -18,6 +19,7 @@ from typing import Final
 
 from mesh.errors import LocalError, StorageError
 from mesh.shell.doctor.checks import NOT_READY, READY
+from mesh.shell.net.network import Endpoint
 from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.system.files import sync_directory
 
@@ -150,6 +152,10 @@ class Machine:
         except (NotRunning, NoStatusResponse):
             return False
         return settlement is None or bool(settlement["ledger"] or settlement.get("standby"))
+
+    def is_listening(self, endpoint: Endpoint) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex((endpoint.host, endpoint.port)) == 0
 
     def pause(self, seconds: float) -> None:
         time.sleep(seconds)

@@ -16,7 +16,7 @@ from mesh.shell.service.settings import SETTINGS_FILE
 from mesh.shell.system.files import rename_into_place, sync_directory
 from mesh.shell.system.lock import is_locked
 from mesh.translations import LANGUAGES
-from reader.board import access_point, kiosk, links, mesh_radio, plan
+from reader.board import access_point, guest_page, kiosk, links, mesh_radio, plan
 from reader.board.device import BOARD_SETTINGS, MACHINE_SETTINGS, STATE, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
 from reader.board.unsettled import Findings, examine, is_backend
@@ -51,6 +51,7 @@ def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) 
             mesh_radio.uninstall(machine)
         machine.write(BOARD_SETTINGS, plan.render_settings(kept))
         target = _move_aside(device)
+        guest_page.retire(device, target)
     for note in findings.notes:
         machine.say(note)
     if remaining := sorted(own[machine.path(MACHINE_SETTINGS)].keys() & {"zone", "peer", "upstream", "ledger"}):
