@@ -195,6 +195,10 @@ class ListClaims(Remedy):
     words, action = "payouts claims", "see the claims"
 
 
+class SetPayer(Remedy):
+    words, action = "payouts payer", "enter the account to pay from"
+
+
 class SignRun(Remedy):
     words, action = "payouts run --sign", "sign a run"
 

@@ -1,4 +1,4 @@
-"""The page's SQLite file of sealed claims.
+"""The page's SQLite file of sealed claims, and of the lists that the office sends.
 
 Deleted rows are overwritten, and there is no write-ahead log that could keep a copy of them.
 """
@@ -30,6 +30,13 @@ CREATE INDEX claim_of_wristband ON claim (wristband);
 CREATE TABLE erased (id BLOB PRIMARY KEY) WITHOUT ROWID;
 PRAGMA application_id={_APPLICATION_ID}; PRAGMA user_version={_SCHEMA_VERSION};
 """
+_ADDITIONS: Final = """
+CREATE TABLE IF NOT EXISTS list (name TEXT PRIMARY KEY, version TEXT NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS list_row (
+    name TEXT NOT NULL, key BLOB NOT NULL, value BLOB NOT NULL, version TEXT NOT NULL, PRIMARY KEY (name, key)
+) WITHOUT ROWID;
+"""
+"""Earlier versions ignore these tables."""
 _ERASE: Final = """
 DELETE FROM claim WHERE number IN (
     SELECT earlier.number FROM claim AS erased JOIN claim AS earlier USING (wristband, original)
@@ -90,6 +97,7 @@ class ClaimStore:
             raise LocalError(f"{self._path} is not a claims file of this version of tapmesh: use another directory")
         if self._query("SELECT venue_id FROM store") != [(venue_id,)]:
             raise LocalError(f"{self._path} has the claims of another event: use another directory")
+        self._query(_ADDITIONS)
 
     def of_wristband(self, wristband: bytes) -> list[StoredClaim]:
         """Return a wristband's claims, oldest first."""
@@ -123,6 +131,30 @@ class ClaimStore:
     def find_erased(self, ids: Iterable[bytes]) -> list[bytes]:
         """Return those of the ids that an office has erased."""
         return [claim_id for claim_id in ids if self._query("SELECT 1 FROM erased WHERE id = ?", claim_id)]
+
+    def look_up(self, name: str, key: bytes) -> bytes | None:
+        """Return a value from one of the office's lists."""
+        rows = self._query("SELECT value FROM list_row WHERE name = ? AND key = ?", name, key)
+        return rows[0][0] if rows else None
+
+    def has_rows(self, name: str) -> bool:
+        return bool(self._query("SELECT 1 FROM list_row WHERE name = ? LIMIT 1", name))
+
+    def list_version(self, name: str) -> str | None:
+        """Return None unless the list has arrived whole."""
+        rows = self._query("SELECT version FROM list WHERE name = ?", name)
+        return rows[0][0] if rows else None
+
+    def add_to_list(self, name: str, version: str, rows: Iterable[tuple[bytes, bytes]], *, is_last: bool) -> None:
+        """Store a part of a list. The rows of other versions stay in use until the last part has arrived."""
+        values = [(name, key, value, version) for key, value in rows]
+        with self._translating_errors(), self._db:
+            self._db.executemany("INSERT OR REPLACE INTO list_row VALUES (?, ?, ?, ?)", values)
+            if is_last:
+                self._db.execute("DELETE FROM list_row WHERE name = ? AND version != ?", (name, version))
+                self._db.execute("INSERT OR REPLACE INTO list VALUES (?, ?)", (name, version))
+            elif values:
+                self._db.execute("DELETE FROM list WHERE name = ?", (name,))
 
     def close(self) -> None:
         self._db.close()

@@ -13,6 +13,7 @@ from gateway.guest_page.claim_store import StoredClaim
 from gateway.guest_page.statement import Statement
 from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
 from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.page_holds import PageHold
 from mesh.office.payouts.payee import Payee
 from mesh.views.wristbands.payouts import PayoutState
 
@@ -24,6 +25,8 @@ class WristbandClaims:
     statement: Statement
     stored: Sequence[StoredClaim]
     browser: bytes
+    holds: Sequence[PageHold] = ()
+    """What the office's latest plan for a run held back."""
 
     @property
     def open(self) -> list[StoredClaim]:

@@ -51,7 +51,7 @@ def settings_command(venue: Path, out: Path, contact: str, legal_url: str, time_
         office = trio.run(partial(load_office, venue, read_only=True))
         write_new_file(out, make_settings(office, organiser).encode(), private=True)
     echo(f"Wrote the guest page's settings to {out}. Keep it secret: it yields every wristband's access code.")
-    echo(f"Next, beside the ledger: tapmesh guest-page run --settings {out.name} --ledger LEDGER --dir DIR")
+    echo(f"Next, on the ledger's machine: sudo tapmesh board guest-page {out.name} --domain HOST")
     if not office.config.guest_page:
         echo(f"To put the page's address in the QR codes: {office_command(venue, 'venue', 'edit')} --guest-page URL")
 

@@ -7,7 +7,7 @@ the ledger exactly as it was when the index was loaded.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, cast
 
@@ -71,19 +71,20 @@ class LedgerReader:
             if _version(snapshot.rows) != self._index.version:
                 self._index = self._load(snapshot.rows)
 
-    def look_up(self, prefix: str, accepts: Callable[[bytes], bool]) -> tuple[Statement | None, LedgerState]:
-        """Return the statement of a wristband, if there is one, and the state of the ledger that it was read from.
-
-        The wristband's id begins with the hexadecimal digits `prefix`, and satisfies `accepts`.
-        """
+    def find_wristbands(self, prefix: str) -> list[bytes]:
+        """Return the ids that begin with these hexadecimal digits, and have taps."""
         first, last = (bytes.fromhex(prefix.ljust(2 * WRISTBAND_ID_BYTES, digit)) for digit in "0f")
+        with self._for_requests.snapshot() as snapshot:
+            return snapshot.wristbands_between(first, last)
+
+    def look_up(self, wristbands: Iterable[bytes]) -> tuple[Statement | None, LedgerState]:
+        """Return the statement of the first wristband that has one, and the state of the ledger that it is from."""
         index = self._index
         with self._for_requests.snapshot() as snapshot:
             if snapshot.rows.epoch != index.ledger.epoch:
                 raise LedgerUnavailable("the ledger was restored, and is being loaded again")
             index.rows.current = snapshot.rows
-            wristband = next(filter(accepts, snapshot.wristbands_between(first, last)), None)
-            return None if wristband is None else index.ledger.statement(wristband), index.state
+            return next(filter(None, map(index.ledger.statement, wristbands)), None), index.state
 
     def close(self) -> None:
         self._for_requests.close()

@@ -1,4 +1,4 @@
-"""The routes with which the office fetches and erases sealed claims (docs/spec/claims.md)."""
+"""The routes with which the office fetches and erases sealed claims, and sends its lists (docs/spec/claims.md)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,19 @@ from typing import Final
 
 from gateway.guest_page.claim_store import ClaimStore
 from mesh.limits import CLAIMS_PER_REQUEST_MAX
+from mesh.office.payouts.guest_page import CODES, HOLDS
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS
 
-OFFICE_ROUTES: Final = {"/office/claims": "GET", "/office/erase": "POST", "/office/find-erased": "POST"}
+OFFICE_ROUTES: Final = {
+    "/office/claims": "GET",
+    "/office/erase": "POST",
+    "/office/find-erased": "POST",
+    "/office/list": "POST",
+}
 _CURSOR: Final = re.compile("[0-9]{1,18}")
 _CLAIM_ID: Final = re.compile("[0-9a-f]{32}")
+_ROW: Final = re.compile("(?:[0-9a-f]{2})+:(?:[0-9a-f]{2})+")
 
 
 def handle_office(request: Request, store: ClaimStore, token_hash: bytes) -> Response:
@@ -30,7 +37,9 @@ def handle_office(request: Request, store: ClaimStore, token_hash: bytes) -> Res
         return _respond(HTTPStatus.METHOD_NOT_ALLOWED, {"error": f"use {allowed}"}, allowed)
     if allowed == "GET":
         return _list(store, request.query.get("after", "0"))
-    if (ids := _parse_ids(request.body)) is None:
+    if request.path == "/office/list":
+        return _update_list(store, _parse_json(request.body))
+    if (ids := _parse_ids(_parse_json(request.body))) is None:
         return _respond(HTTPStatus.BAD_REQUEST, {"error": 'the body must be {"ids": [32 hexadecimal digits, ...]}'})
     if request.path == "/office/erase":
         return _respond(HTTPStatus.OK, {"erased": store.erase(ids)})
@@ -46,11 +55,26 @@ def _list(store: ClaimStore, after: str) -> Response:
     return _respond(HTTPStatus.OK, {"claims": claims, "next": following})
 
 
-def _parse_ids(body: bytes) -> list[bytes] | None:
+def _update_list(store: ClaimStore, payload: object) -> Response:
+    match payload:
+        case {"name": str(name), "version": str(version), "rows": list(rows), "is_last": bool(is_last)} if (
+            name in {CODES, HOLDS} and version.isascii() and all(isinstance(x, str) and _ROW.fullmatch(x) for x in rows)
+        ):
+            pairs = [(bytes.fromhex(key), bytes.fromhex(value)) for key, value in (row.split(":") for row in rows)]
+            store.add_to_list(name, version, pairs, is_last=is_last)
+            return _respond(HTTPStatus.OK, {"version": store.list_version(name)})
+        case _:
+            return _respond(HTTPStatus.BAD_REQUEST, {"error": "the body must have name, version, rows and is_last"})
+
+
+def _parse_json(body: bytes) -> object:
     try:
-        payload = json.loads(body)
+        return json.loads(body)
     except (ValueError, RecursionError):
-        payload = None
+        return None
+
+
+def _parse_ids(payload: object) -> list[bytes] | None:
     match payload:
         case {"ids": list(ids)} if all(isinstance(one, str) and _CLAIM_ID.fullmatch(one) for one in ids):
             return list(map(bytes.fromhex, ids))

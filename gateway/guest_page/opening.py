@@ -32,6 +32,6 @@ def _ledger_file(path: Path) -> Path:
     if not os.access(file, os.R_OK):
         raise LocalError(
             f"the ledger {file} does not exist, or this user may not read it. Set --ledger to the settlement "
-            f"service's {DATABASE_FILE} or database; docs/operating/guest-page.md explains the permissions"
+            f"service's {DATABASE_FILE} or database; 'sudo tapmesh board guest-page' sets the permissions"
         )
     return file

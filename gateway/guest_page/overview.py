@@ -11,6 +11,7 @@ from typing import Final, Literal, NamedTuple
 from babel.dates import format_date
 
 from gateway.guest_page.claims import WristbandClaims
+from gateway.guest_page.holds import advise_on, find_holds, will_be_paid
 from gateway.guest_page.ledger_reader import LedgerState
 from gateway.guest_page.statement import Statement
 from mesh.core.currency import Currency
@@ -79,10 +80,15 @@ class Wording:
     def notices(self, claims: WristbandClaims) -> list[Notice]:
         statement = claims.statement
         payouts = [self._payout_notice(payout) for payout in reversed(statement.payouts) if not payout.is_reversed]
-        notices = [*self._wristband_notices(statement), *self._claim_notices(claims), *payouts]
+        holds = dict.fromkeys(self._hold_notice(*hold) for hold in find_holds(claims).items())
+        notices = [*self._wristband_notices(statement), *holds, *self._claim_notices(claims), *payouts]
         if not notices and not statement.balance_minor:
             return [Notice("plain", _("Nothing to claim"), _("There is no money left on this wristband."))]
         return notices
+
+    def _hold_notice(self, reason: str, amount_minor: int) -> Notice:
+        headline = _("{amount} is held back").format(amount=self.currency.format(amount_minor))
+        return Notice("amber", headline, advise_on(reason))
 
     def _wristband_notices(self, statement: Statement) -> Iterator[Notice]:
         if statement.unconfirmed_minor:
@@ -127,6 +133,8 @@ class Wording:
         else:
             headline = _("Claim received")
             text = _("The balance will be transferred after the event. Open this page again to see the progress.")
+        if not will_be_paid(claims):
+            text = _("It cannot be completed yet.")
         if claims.own is None:
             sent = _("Submitted from another browser on {time}. If that was not you, contact the organiser.")
         else:

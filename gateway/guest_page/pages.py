@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
@@ -55,9 +55,10 @@ class Pages:
     organiser: Organiser
     address: str
     """The page's public address, or a relative one."""
+    has_printed_codes: Callable[[], bool]
 
     def sign_in(self, status: int = HTTPStatus.OK, error: str = "") -> Response:
-        return self._render("sign_in.html", status, error=error)
+        return self._render("sign_in.html", status, error=error, has_printed_codes=self.has_printed_codes())
 
     def problem(self, status: int, message: str) -> Response:
         return self._render("problem.html", status, message=message, address=self.address)
@@ -77,15 +78,15 @@ class Pages:
             history=wording.history(claims.statement),
             form=form if claims.can_claim else None,
             is_editing=typed is not None,
-            typed={name: (typed or {}).get(name, "") for name in PAYEE_FIELDS},
+            typed={name: (typed or {}).get(name, "") for name in (*PAYEE_FIELDS, "email")},
             errors={} if invalid is None else {invalid: texts.PAYEE_ERRORS[invalid]},
         )
 
-    def confirmation(self, visit: Visit, payee: Payee | None) -> Response:
+    def confirmation(self, visit: Visit, payee: Payee | None, email: str) -> Response:
         """The details travel back in hidden fields, so that the server keeps nothing before it is sealed."""
         details = {} if payee is None else {name: getattr(payee, name) for name in PAYEE_FIELDS}
         if payee is not None:
-            details["account"] = format_iban(payee.account)
+            details |= {"account": format_iban(payee.account), "email": email}
         submission = secrets.token_hex(SUBMISSION_BYTES)
         return self._render("confirmation.html", HTTPStatus.OK, visit, details=details, submission=submission)
 

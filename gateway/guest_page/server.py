@@ -8,6 +8,7 @@ Nothing from a request is ever logged, not even in the message of an unexpected 
 
 from __future__ import annotations
 
+import re
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -16,6 +17,7 @@ from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final, NoReturn
+from urllib.parse import unquote
 
 import trio
 
@@ -25,6 +27,7 @@ from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.ledger_reader import LedgerReader
 from gateway.guest_page.office_api import OFFICE_ROUTES, handle_office
 from gateway.guest_page.opening import open_source
+from gateway.guest_page.pages import HEADERS
 from gateway.guest_page.settings import PageSettings
 from gateway.guest_page.site import GuestSite
 from mesh.errors import TapmeshError
@@ -90,6 +93,9 @@ class GuestServer:
                 return site.pages(request).sign_in()
             case "GET", path if path in self._files:
                 return self._files[path]
+            case "GET", path if path.startswith("/%23"):  # Some QR scanners encode the "#".
+                fragment = re.sub("[^0-9A-Za-z-]", "", unquote(path))
+                return Response(HTTPStatus.FOUND, "text/plain", b"", headers={**HEADERS, "location": f"./#{fragment}"})
             case _, path if path == "/" or path in self._files:
                 refusal = error_response(HTTPStatus.METHOD_NOT_ALLOWED, "this method is not supported")
                 return replace(refusal, allow="GET, POST" if path == "/" else "GET")

@@ -11,15 +11,11 @@ from typing import Final
 from urllib.parse import urlsplit
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from mesh.core.access_code import derive_access_key
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.errors import LocalError, PeerError
-from mesh.office.payouts.guest_page import claim_key, office_token
+from mesh.office.payouts.guest_page import claim_key, load_access_key, office_token
 from mesh.office.state import OfficeState
-from mesh.remedies import Publish, advise, option
-from mesh.shell.devices.sealed_keys import load_wristband_mac_key
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.files import read_secret_lines
 
 SETTINGS_VERSION: Final = 1
@@ -78,16 +74,10 @@ class PageSettings:
 def make_settings(office: OfficeState, organiser: Organiser) -> PageSettings:
     """Derive the page's keys at the office, or raise `LocalError` if the event has no access codes."""
     authority, config = open_authority(office.venue / AUTHORITY_DIRECTORY), office.config
-    if not config.has_access_codes:
-        problem = f"{config.name} was created by a version without a sealed wristband key, so it has no access codes"
-        where = option("'tapmesh payouts --help'", "the Payouts page")
-        raise BadPageSettings(advise(problem, ". Collect the guests' claims in a spreadsheet instead: see ", where))
-    mac_key = load_wristband_mac_key(load_identity(office.venue / MANAGER_DIRECTORY), office.views, config)
-    if mac_key is None:
-        raise BadPageSettings(advise("this office has not received the wristband key: ", Publish(), " first"))
+    access_key = load_access_key(office.venue, office.views, config)
     token_hash = hashlib.sha256(office_token(authority).encode()).digest()
     public_key = claim_key(authority).public_key
-    return PageSettings(authority.root, derive_access_key(mac_key), public_key, token_hash, organiser)
+    return PageSettings(authority.root, access_key, public_key, token_hash, organiser)
 
 
 def read_page_settings(path: Path) -> PageSettings:

@@ -7,12 +7,11 @@ address, and a form from another site achieves nothing without the access code.
 from __future__ import annotations
 
 import hashlib
-import hmac
 import math
 import re
 import secrets
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
@@ -26,20 +25,20 @@ from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.ledger_reader import LedgerReader
 from gateway.guest_page.pages import PAYEE_FIELDS, Pages, Visit
 from gateway.guest_page.settings import PageSettings
+from gateway.guest_page.sign_in import SignIn
 from gateway.settlement.accounting.rows import LedgerUnavailable
-from mesh.core.access_code import access_link, is_access_code, parse_credentials
-from mesh.office.payouts.claim import CLAIM_ID_BYTES, seal_claim
-from mesh.office.payouts.payee import BadPayee, Payee, make_payee
+from mesh.core.access_code import access_link
+from mesh.office.payouts.claim import CLAIM_ID_BYTES, SEED_BYTES, seal_claim
+from mesh.office.payouts.guest_page import CODES, HOLDS
+from mesh.office.payouts.page_holds import decode_holds
+from mesh.office.payouts.payee import BadPayee, Payee, make_payee, parse_email
 from mesh.shell.service.notice_text import unix_ms
 from mesh.web.http import Request, Response
 
-_TICKET_DOMAIN: Final = b"tapmesh/guest-ticket/1"
-_TICKET: Final = re.compile("([0-9a-f]{16})[0-9a-f]{32}")
 _COOKIE_NAME: Final = "tapmesh_browser"
 _COOKIE: Final = re.compile(rf"(?:^|;) *{_COOKIE_NAME}=([0-9a-f]{{32}})")
 _COOKIE_AGE_S: Final = 180 * 24 * 3600
 _FORM_FIELDS_MAX: Final = 16
-_SEED_BYTES: Final = 32
 
 
 @dataclass(slots=True)
@@ -58,24 +57,22 @@ class GuestSite:
         language = texts.choose_language(request.query.get("lang", ""), request.headers.get("accept-language", ""))
         config = self.ledger.state.config
         event, address = ("", None) if config is None else (config.name, config.guest_page)
-        return Pages(language, event, self.settings.organiser, address or "/")
+        return Pages(language, event, self.settings.organiser, address or "/", partial(self.store.has_rows, CODES))
 
     def handle(self, request: Request, client: bytes) -> Response:
         """Answer a POST. `client` is the key under which failed attempts are counted."""
         pages, form = self.pages(request), _parse_form(request.body)
         cookie = _COOKIE.search(request.headers.get("cookie", ""))
         browser_secret = secrets.token_hex(16) if cookie is None else cookie[1]
-        # A ticket cannot be guessed, so a guest who has signed in is exempt from the limit.
-        if (wristband := self._check_ticket(form.get("ticket", ""))) is not None:
-            visit = self._open(wristband.hex(), lambda _: True, browser_secret)
-        elif wait_s := self.attempts.wait_s(client, self.monotonic_s()):
+        sign_in = SignIn(self.settings.access_key, self.ledger, self.store, self.attempts)
+        attempt = sign_in.check(form, client, self.monotonic_s())
+        if attempt.wait_s:
             refusal = pages.sign_in(HTTPStatus.TOO_MANY_REQUESTS, texts.TOO_MANY_ATTEMPTS)
-            return _with_header(refusal, "retry-after", str(math.ceil(wait_s)))
-        else:
-            visit = self._sign_in(form, browser_secret)
-        if visit is None:
-            self.attempts.record_failure(client, self.monotonic_s())
+            return _with_header(refusal, "retry-after", str(math.ceil(attempt.wait_s)))
+        if not attempt.wristbands:
             return pages.sign_in(HTTPStatus.FORBIDDEN, texts.NO_MATCH)
+        if (visit := self._open(attempt.wristbands, sign_in, browser_secret)) is None:
+            return pages.problem(HTTPStatus.NOT_FOUND, texts.NOT_ARRIVED)
         response = self._step(pages, visit, form)
         if form.get("step") not in {"review", "confirm"}:
             return response
@@ -89,44 +86,31 @@ class GuestSite:
             return pages.overview(visit, self.now_ms(), form if step == "edit" else None)
         try:
             payee = None if "donate" in form else make_payee(*(form.get(name, "") for name in PAYEE_FIELDS))
+            email = parse_email(form.get("email", ""))
         except BadPayee as error:
             return pages.overview(visit, self.now_ms(), form, error.field)
         if step == "review":
-            return pages.confirmation(visit, payee)
-        claims = self._submit(visit.claims, payee, form.get("submission", ""))
+            return pages.confirmation(visit, payee, email)
+        claims = self._submit(visit.claims, payee, email, form.get("submission", ""))
         return pages.overview(replace(visit, claims=claims), self.now_ms())
 
-    def _submit(self, claims: WristbandClaims, payee: Payee | None, submission: str) -> WristbandClaims:
+    def _submit(self, claims: WristbandClaims, payee: Payee | None, email: str, submission: str) -> WristbandClaims:
         """Seal and store a claim, unless this form was sent before. Return the wristband's claims."""
         # The random `submission` is not stored, so the hash does not help to guess the bank details.
-        details = [submission, *(() if payee is None else (getattr(payee, name) for name in PAYEE_FIELDS))]
+        details = [submission, email, *(() if payee is None else (getattr(payee, name) for name in PAYEE_FIELDS))]
         digest = hashlib.sha256("\n".join(details).encode()).digest() if submission else secrets.token_bytes(32)
         if any(stored.submission == digest for stored in claims.stored):
             return claims
         claim, dropped = claims.add(secrets.token_bytes(CLAIM_ID_BYTES), self.now_ms(), payee)
-        sealed = seal_claim(claim, self.settings.claim_public_key, secrets.token_bytes(_SEED_BYTES))
+        sealed = seal_claim(
+            replace(claim, email=email), self.settings.claim_public_key, secrets.token_bytes(SEED_BYTES)
+        )
         visible = (claim.id, claim.wristband, claim.time_ms, claim.original, payee is None, claim.contested)
         self.store.add(StoredClaim(*visible, claims.browser, digest), sealed, dropped)
         return replace(claims, stored=self.store.of_wristband(claim.wristband))
 
-    def _sign_in(self, form: Mapping[str, str], browser_secret: str) -> Visit | None:
-        """If several wristbands share the number, the code tells them apart."""
-        if (credentials := parse_credentials(form.get("number", ""), form.get("code", ""))) is None:
-            return None
-        prefix, code = credentials
-        return self._open(prefix, partial(is_access_code, self.settings.access_key, typed=code), browser_secret)
-
-    def _ticket(self, wristband: bytes) -> str:
-        return (wristband + hmac.digest(self.settings.access_key, _TICKET_DOMAIN + wristband, "sha256")[:16]).hex()
-
-    def _check_ticket(self, ticket: str) -> bytes | None:
-        if (match := _TICKET.fullmatch(ticket)) is None:
-            return None
-        wristband = bytes.fromhex(match[1])
-        return wristband if hmac.compare_digest(ticket, self._ticket(wristband)) else None
-
-    def _open(self, prefix: str, accepts: Callable[[bytes], bool], browser_secret: str) -> Visit | None:
-        statement, ledger = self.ledger.look_up(prefix, accepts)
+    def _open(self, wristbands: Sequence[bytes], sign_in: SignIn, browser_secret: str) -> Visit | None:
+        statement, ledger = self.ledger.look_up(wristbands)
         if statement is None:
             return None
         if ledger.config is None:
@@ -134,9 +118,10 @@ class GuestSite:
         wristband = statement.wristband
         # Hashed with the wristband, so that the file does not show which claims came from one person.
         browser = hashlib.sha256(wristband + browser_secret.encode()).digest()
-        claims = WristbandClaims(statement, self.store.of_wristband(wristband), browser)
+        holds = decode_holds(held) if (held := self.store.look_up(HOLDS, wristband)) else []
+        claims = WristbandClaims(statement, self.store.of_wristband(wristband), browser, holds)
         fragment = access_link(None, self.settings.access_key, wristband)
-        return Visit(claims, ledger, ledger.config, self._ticket(wristband), fragment)
+        return Visit(claims, ledger, ledger.config, sign_in.ticket(wristband), fragment)
 
 
 def _parse_form(body: bytes) -> dict[str, str]:

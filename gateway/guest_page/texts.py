@@ -17,6 +17,9 @@ LABELS: Final = {
     "sign_in_help": _(
         "Scan the QR code on your top-up receipt, or enter the details here. Any bar can show you your access code."
     ),
+    "printed_help": _("Enter the code that is printed on your wristband."),
+    "printed": _("Code on your wristband"),
+    "no_printed": _("My wristband has no code"),
     "number": _("Wristband number"),
     "code": _("Access code"),
     "sign_in": _("Show balance"),
@@ -32,8 +35,13 @@ LABELS: Final = {
     ),
     "name": _("Account holder's name"),
     "account": _("IBAN"),
-    "abroad": _("My account is outside SEPA"),
-    "abroad_help": _("If your account has no IBAN, enter its number above. Your bank may charge a fee."),
+    "email": _("Email address (optional)"),
+    "email_help": _("The organiser uses it only if there is a problem with your payment."),
+    "abroad": _("My bank is outside the EU"),
+    "abroad_help": _(
+        "Add its BIC. Outside SEPA, also add your address, and enter your account number above if you have no IBAN. "
+        "Your bank may charge a fee."
+    ),
     "bic": _("BIC (SWIFT code)"),
     "address": _("Account holder's address"),
     "next": _("Continue"),
@@ -55,14 +63,16 @@ LABELS: Final = {
     "start": _("Go to the start page"),
 }
 PAYEE_ERRORS: Final[dict[PayeeField, str]] = {
-    "name": _("Enter the account holder's name, in at most 70 characters."),
+    "name": _("Enter the account holder's name in Latin letters, as the bank spells it, in at most 70 characters."),
     "account": _("This IBAN or account number is not valid. Check it for missing or mistyped characters."),
     "bic": _("This account is outside SEPA. Enter its bank's BIC, which has 8 or 11 characters."),
     "address": _("Enter the account holder's address with the country, in at most 140 characters."),
+    "email": _("This email address is not valid. Correct it, or leave it out."),
 }
 NO_MATCH: Final = _(
-    "No wristband matches this number and access code. Check both. A new wristband may take a while to appear here."
+    "No wristband matches what you entered. Check it, and try again. A new wristband may take a while to appear here."
 )
+NOT_ARRIVED: Final = _("Your code is right, but no top-up has arrived here for this wristband yet. Try again later.")
 TOO_MANY_ATTEMPTS: Final = _("Too many failed attempts from your network. Wait a minute, then try again.")
 UNAVAILABLE: Final = _("This page is temporarily unavailable. Your balance is safe. Please try again later.")
 NOT_FOUND: Final = _("This page does not exist.")

@@ -49,6 +49,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.WriteGuestPageSettings: Button("Open the settings", "/settings#guest-page"),
     remedies.FetchClaims: Button("Collect claims", "/payouts#claims"),
     remedies.ListClaims: Button("Go to the claims", "/payouts#claims"),
+    remedies.SetPayer: Button("Enter the account", "/payouts#payer"),
     remedies.SignRun: Button("Sign a run", "/payouts#sign"),
     remedies.CancelRun: Button("Go to the runs", "/payouts#runs"),
     remedies.AssignBars: Button("Assign bars", "/traders#assign"),

@@ -250,8 +250,9 @@ def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...],
     type=click.Path(path_type=Path, file_okay=False),
     help="Keep the generated festival in this directory, or reuse that of 'bench festival --keep'.",
 )
+@click.option("--max-transfers", type=click.IntRange(1), help="Split the claims into runs of this size.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def payouts(claims: int, readers: int, keep: Path | None, *, as_json: bool) -> None:
+def payouts(claims: int, readers: int, keep: Path | None, max_transfers: int | None, *, as_json: bool) -> None:
     """Import, sign and export a payout run after a festival with ten sales per claim.
 
     Runs the real office commands, gateway and settlement service on loopback. Linux only.
@@ -259,7 +260,7 @@ def payouts(claims: int, readers: int, keep: Path | None, *, as_json: bool) -> N
     from mesh.bench.festival.payouts import measure_payouts  # noqa: PLC0415 - like `festival`
 
     with exit_on_error():
-        result = measure_payouts(claims, readers, keep, _report_progress)
+        result = measure_payouts(claims, readers, keep, _report_progress, max_transfers)
     if as_json:
         click.echo(json.dumps(result))
         return

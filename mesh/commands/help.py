@@ -123,8 +123,9 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "node": ("tapmesh node run --dir ./spare --zone north",),
     "payouts": (
         "tapmesh payouts import claims.xlsx --venue ./event",
-        "tapmesh payouts run --sign --venue ./event",
-        "tapmesh payouts export --venue ./event --ledger https://hq:7443 --name Fest --iban NL91ABNA0417164300",
+        "tapmesh payouts payer --name Fest --iban NL91ABNA0417164300 --venue ./event",
+        "tapmesh payouts run --sign --max-transfers 500 --all --venue ./event",
+        "tapmesh payouts export --all --out bank --venue ./event",
     ),
     "reader": (
         "tapmesh reader run --dir ./bar-a --zone north --device usb",

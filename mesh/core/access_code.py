@@ -20,6 +20,7 @@ from mesh.errors import LocalError
 from mesh.limits import GUEST_PAGE_ADDRESS_CHARS_MAX
 
 KEY_DOMAIN: Final = b"tapmesh/access-key/1"
+PRINTED_DOMAIN: Final = b"tapmesh/printed-code/1"
 CODE_CHARS: Final = 10
 _ALPHABET: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 _MISREAD: Final = str.maketrans("ILO", "110")
@@ -74,6 +75,22 @@ def parse_credentials(number: str, code: str = "") -> tuple[str, str] | None:
         if _NUMBER.fullmatch(prefix) and set(suffix) <= set(_ALPHABET):
             return prefix.lower(), suffix
     return None
+
+
+def normalise_printed_code(text: str) -> str:
+    """Reduce a supplier's code, or a link that ends with it, to what a guest can read and type without doubt.
+
+    Leading zeros are dropped, because spreadsheets do that to the supplier's list.
+
+    >>> normalise_printed_code("0o7k-2mI x"), normalise_printed_code("https://example.org/#7K2M1X")
+    ('7K2M1X', '7K2M1X')
+    """
+    return _normalise(re.split("[#/=]", text.rstrip("/ "))[-1] if "://" in text else text).lstrip("0")
+
+
+def printed_code_digest(access_key: bytes, text: str) -> bytes:
+    """Return the keyed hash under which the office and the guest page store a printed code."""
+    return hmac.digest(access_key, PRINTED_DOMAIN + normalise_printed_code(text).encode(), "sha256")[:16]
 
 
 def parse_page_address(text: str) -> str:

@@ -38,6 +38,7 @@ from reader.program.stale_orders import report_stale_orders
 from reader.program.tap_loop import TapLoop
 from reader.program.telemetry import publish_latency
 from reader.program.warm_up import WarmUpResult, warm
+from reader.register.access_codes import guest_link_panel
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.register.recovery import open_recovery
 from reader.register.reply import notice_reply
@@ -160,6 +161,7 @@ class _ReaderApp:
             backlog=lambda: self._catch_up.backlog,
             night=lambda: self._night_commands.status(runtime.unix_ms()),
         )
+        self._live.follow_up = lambda result: guest_link_panel(device, result)
         self._statement_times = StatementTimes(device, self._live)
         printers = [] if equipment.printing is None else [equipment.printing]
         self.displays = DisplayGroup(self._console, self._live, self._statement_times, *printers)

@@ -1,4 +1,4 @@
-"""A wristband's access code at the register: showing it on request, and checking it before a replacement.
+"""A wristband's access code at the register: showing it to its guest, and checking it before a replacement.
 
 The code is a password for the balance, so it is never part of a reply's `text` or `fields`, which are logged.
 """
@@ -9,15 +9,17 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from mesh.core.access_code import access_code, access_link, derive_access_key, is_access_code
+from mesh.core.kinds import Operation
 from mesh.messages import _, sentences, with_full_stop
 from mesh.shell.devices.device import Device
 from mesh.views.config.override_pin import is_override_pin
 from mesh.views.wristbands.number import wristband_number
 from mesh.web.qr import qr_svg, qr_text
 from reader.display.panel_parts import Light, Panel
+from reader.orders.operations import OPERATIONS, TOP_UPS
 from reader.register.drawer import RegisterError, WrongPin
 from reader.register.reply import SHEET_S, RegisterReply
-from reader.tap.events import Balance, Red, Screen
+from reader.tap.events import Balance, Green, Red, Screen
 from reader.wristbands.authorisation import DeclineReason
 
 COMMANDS: Final = frozenset({"code", "access code"})
@@ -77,12 +79,29 @@ def show_access_code(device: Device, shown: Screen | None) -> RegisterReply:
             raise RegisterError(_("send the guest to the office: the code of a declined wristband is not shown"))
         case _:
             raise RegisterError(_("tap the wristband without an order first, then ask for its access code"))
-    advice = _("Photograph this code, and keep it secret.")
-    staff = sentences(with_full_stop(access.caption), advice)
-    panel = Panel(Light.PLAIN, _("ACCESS CODE"), attendee=advice, staff=staff, qr=qr_svg(access.link))
+    panel = _code_panel(access, _("ACCESS CODE"), _("Photograph this code, and keep it secret."))
     text = f"The access code of wristband {access.number} is shown on the screen or terminal, and is not logged."
     secret = f"{qr_text(access.link)}{access.caption}"
     return RegisterReply("access_code", text, panel, SHEET_S, {"wristband": access.number}, secret=secret)
+
+
+def guest_link_panel(device: Device, result: Green) -> Panel | None:
+    """Return the guest page's QR code after a first top-up or a replacement, unless wristbands have printed codes."""
+    config, tap = device.venue.document(), result.intent
+    is_first = tap.operation in TOP_UPS and tap.amount_minor == result.balance_minor
+    is_new = is_first or tap.info is OPERATIONS[Operation.REISSUE]
+    if not is_new or config is None or not config.guest_page or config.printed_codes:
+        return None
+    try:
+        access = guest_access(device, tap.card)
+    except RegisterError:
+        return None
+    return _code_panel(access, _("GUEST PAGE"), _("Scan this to get your balance back later, and keep it secret."))
+
+
+def _code_panel(access: GuestAccess, title: str, advice: str) -> Panel:
+    staff = sentences(with_full_stop(access.caption), advice)
+    return Panel(Light.PLAIN, title, attendee=advice, staff=staff, qr=qr_svg(access.link))
 
 
 async def check_proof(device: Device, card: bytes, proof: Proof) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache, partial
 from typing import Final
 
 import trio
@@ -30,6 +31,7 @@ REFRESH_S: Final = 1.0
 """The steady panel can change without an event, for example when the venue configuration arrives."""
 PAINT_S_MAX: Final = 0.05
 """Longest wait for a paint report, so that a slow or hidden browser delays nothing."""
+FOLLOW_UP_S: Final = 30.0
 _TOO_LATE: Final = frozenset({TapNotice.NOTHING_TO_CANCEL, TapNotice.NOTHING_TO_ANSWER})
 _ON_LAST_SALE: Final = frozenset({Choice.VOID, Choice.RECEIPT})
 """Commands for the register's last sale, which only the screen that made it offers."""
@@ -65,6 +67,9 @@ class LiveScreen:
         self._machine, self._currency, self._abilities, self._obstacle = machine, currency, abilities, obstacle
         self._now_us, self._painted = now_us, painted
         self._backlog, self._night = backlog, night
+        self.follow_up: Callable[[Green], Panel | None] = lambda result: None
+        """May return a panel for the screen that made a tap. It is called only once the result has expired."""
+        self._following: Callable[[], Panel | None] | None = None
         self.number = 0
         """The sequence number of the state that all screens share."""
         self.payments = PaymentTracker()
@@ -96,6 +101,7 @@ class LiveScreen:
         transient = panels.transient_panel(screen, self._currency(), abilities)
         self._update(transient, panels.sound_for(screen), panels.decided_tap_id(screen))
         self._balance = screen if isinstance(screen, Balance) else None
+        self._following = cache(partial(self.follow_up, screen)) if isinstance(screen, Green) else None
         self._is_about_order = not isinstance(screen, Balance)
         self._paid_order = self.payments.observe(screen, self._machine())
 
@@ -143,7 +149,7 @@ class LiveScreen:
     def _update(self, transient: tuple[Panel, float] | None, sound: Sound | None, tap_id: bytes) -> None:
         self.number = self._latest_number = self._latest_number + 1
         self._replies.clear()
-        self._is_about_order, self._paid_order = False, b""
+        self._is_about_order, self._paid_order, self._following = False, b"", None
         self._since_us = self._now_us()
         self._transient, self._balance, self._sound, self._unpainted_tap_id = None, None, sound, tap_id
         self._paint_reported = trio.Event()
@@ -167,6 +173,8 @@ class LiveScreen:
             last = ""
             steady = replace(steady, choices=tuple(choice for choice in steady.choices if choice not in _ON_LAST_SALE))
         number, transient = self._replies.get(screen, (self.number, self._transient))
+        if transient is not None and transient is self._transient and self.payments.operates(screen):
+            transient = self._followed(transient)
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         checkout = self._checkout_status(screen, machine, shows_transient=remaining_us > 0)
         sound = self._sound if number == self.number else None
@@ -179,6 +187,12 @@ class LiveScreen:
             panel = replace(panel, title=title, amount=steady.amount, attendee=steady.attendee)
         last = "" if transient.is_result else last
         return ScreenState(number, panel, sound, last, currency, remaining_us / _US, backlog, checkout, self._night())
+
+    def _followed(self, result: _TransientPanel) -> _TransientPanel:
+        until_us = result.until_us + round(FOLLOW_UP_S * _US)
+        if self._following and result.until_us <= self._now_us() < until_us and (panel := self._following()):
+            return _TransientPanel(panel, until_us, is_result=False)
+        return result
 
     def _checkout_status(self, screen: str, machine: TapState, *, shows_transient: bool) -> CheckoutStatus:
         open_order = open_order_id(machine)

@@ -1,4 +1,4 @@
-"""The `tapmesh payouts` commands about claims: `fetch`, `import`, `claims`, `choose`, `reject` and `erase`."""
+"""The `tapmesh payouts` commands about claims: `fetch`, `import`, `claims`, `choose`, `reject`, `contacts`, `erase`."""
 
 from __future__ import annotations
 
@@ -9,30 +9,32 @@ from typing import Final
 
 import click
 
-from gateway.office.text import payouts as reports
+from gateway.office.text import claims as reports
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
-from mesh.commands.options import FILE, venue_option
+from mesh.commands.options import FILE, decimal_comma_option, out_option, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
+from mesh.formatting.table import format_table
 from mesh.limits import CLAIM_LIST_BYTES_MAX
-from mesh.office.payouts.claims import fetch_claims, open_with_views
+from mesh.office.payouts.claims import fetch_claims, list_contacts, open_with_views
 from mesh.office.payouts.selection import ClaimStatus, by_wristband
+from mesh.shell.system.files import require_creatable, write_new_file
 from mesh.views.wristbands.number import find_wristband
 
 json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-_PAGE: Final = click.option("--page", metavar="URL", help="Address of the guest page [default: as configured].")
+page_option: Final = click.option("--page", metavar="URL", help="Address of the guest page [default: as configured].")
 _NO_PAGE: Final = click.option("--no-page", is_flag=True, help="Do not contact the guest page.")
 
 
 def page_options(command: Callable[..., None]) -> Callable[..., None]:
-    return _PAGE(_NO_PAGE(command))
+    return page_option(_NO_PAGE(command))
 
 
 @click.command()
 @venue_option
-@_PAGE
+@page_option
 def fetch(venue: Path, page: str | None) -> None:
     """Fetch the guests' claims from the guest page.
 
@@ -49,13 +51,15 @@ def import_command(file: Path, venue: Path, *, dry_run: bool) -> None:
     """Import claims from a CSV file or workbook.
 
     The columns are 'wristband', 'account holder' and 'iban'. An account outside SEPA also needs 'bic' and 'address'.
-    For a donation, put yes in a column 'donation'. Importing a row again adds nothing. To try the same account again
-    after a returned transfer, put 2 in a column 'attempt'.
+    For a donation, put yes in a column 'donation'. 'email' is optional. Importing a row again adds nothing. To try the
+    same account again after a returned transfer, put 2 in a column 'attempt'. --dry-run shows the rows.
     """
     dialogue = ImportDialogue(dry_run)
     data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of claims")
     with open_with_views(venue, use_page=False) as (claims, views):
         imported = claims.import_list(views, data, dialogue.note, lambda preview: not dry_run)
+    if dry_run and imported.claims:
+        echo_lines([*format_table(reports.import_table(imported)), ""])
     echo_lines(reports.import_lines(imported, dry_run=dry_run))
     if dry_run:
         dialogue.end_dry_run()
@@ -109,6 +113,23 @@ def reject(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
     """
     with open_with_views(venue, page, use_page=not no_page) as (claims, views):
         echo(f"Rejected {reports.claim_text(claims.reject(views, name))}.")
+
+
+@click.command()
+@venue_option
+@out_option
+@decimal_comma_option
+def contacts(venue: Path, out: Path, *, decimal_comma: bool) -> None:
+    """Write a CSV file of the guests to contact, and why.
+
+    It lists the claims that a run would hold back, and those that were returned or rejected while money is still owed.
+    tapmesh sends no mail.
+    """
+    require_creatable(out)
+    found, currency = list_contacts(venue)
+    write_new_file(out, reports.contacts_csv(found, currency, decimal_comma=decimal_comma), private=True)
+    unreachable = sum(not contact.claim.email for contact in found)
+    echo(f"Wrote {format_count(len(found), 'claim')} to {out}. Without an email address: {unreachable:,}.")
 
 
 @click.command()

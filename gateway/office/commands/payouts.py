@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ import click
 
 from gateway.office.commands import claims as cli_claims
 from gateway.office.commands.claims import json_option, page_options
+from gateway.office.commands.printed_codes import codes
 from gateway.office.commands.publish import (
     Publication,
     fetch_entries,
@@ -19,17 +21,24 @@ from gateway.office.commands.publish import (
 )
 from gateway.office.payout_connections import connect_office
 from gateway.office.text import payouts as reports
+from gateway.office.text.claims import fetched_text
 from mesh.commands.inspection import print_json
-from mesh.commands.options import decimal_comma_option, venue_option
-from mesh.commands.output import echo, echo_lines
+from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
+from mesh.commands.options import FILE, decimal_comma_option, venue_option
+from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
-from mesh.office.payouts.bank_files import make_debtor
-from mesh.office.payouts.directory import DirectoryOffice, entries_file, prepare_directory
+from mesh.errors import LocalError
+from mesh.limits import CLAIM_LIST_BYTES_MAX
+from mesh.office.payouts.claims import update_payer
+from mesh.office.payouts.directory import DirectoryOffice, prepare_directory
+from mesh.office.payouts.payer import PAYER_FIELDS, make_payer
 from mesh.office.payouts.planning import Plan, event_config
-from mesh.office.payouts.procedure import cancel_run, confirm_run, record_returns
+from mesh.office.payouts.procedure import Reversal, cancel_run, confirm_run, record_returns
 from mesh.office.payouts.release import ExportOptions
-from mesh.office.payouts.runs import find_runs, select_run, short_id
+from mesh.office.payouts.return_list import read_returns
+from mesh.office.payouts.run_limits import RunLimits
+from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run, short_id
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.service.night import open_holdings
 from mesh.views.wristbands.number import wristband_number
@@ -50,57 +59,95 @@ for _command in (
     cli_claims.claims_command,
     cli_claims.choose,
     cli_claims.reject,
+    cli_claims.contacts,
     cli_claims.erase,
+    codes,
 ):
     payouts.add_command(_command)
+
+
+def _payer_options(command: Callable[..., None]) -> Callable[..., None]:
+    for key, field in reversed(PAYER_FIELDS.items()):
+        command = click.option(f"--{key}", help=f"{field.label}. {field.hint}".strip())(command)
+    return command
+
+
+@payouts.command()
+@venue_option
+@_payer_options
+def payer(venue: Path, **typed: str | None) -> None:
+    """Store the account to pay from, or show it.
+
+    Options that you leave out keep their values, and an empty value removes one.
+    """
+    if (stored := update_payer(venue, {key: text for key, text in typed.items() if text is not None})) is None:
+        echo("No account to pay from is stored. Give --name and --iban.")
+    else:
+        echo_lines(reports.payer_lines(stored))
 
 
 @payouts.command()
 @venue_option
 @click.option("--sign", is_flag=True, help="Sign the payouts. Without this, nothing is signed.")
+@click.option("--max-transfers", type=click.IntRange(1), metavar="COUNT", help="Most transfers in a run.")
+@click.option("--max-total", metavar="AMOUNT", help="Largest sum of a run's transfers.")
+@click.option("--all", "all_runs", is_flag=True, help="With a limit, make as many runs as it takes, not only one.")
 @click.option("--allow-missing-taps", is_flag=True, help="Also pay wristbands whose taps have not all arrived.")
 @page_options
 @network_options
 @json_option
-def run(
-    venue: Path, page: str | None, *, sign: bool, allow_missing_taps: bool, no_page: bool, as_json: bool, **network: Any
+def run(  # noqa: PLR0913 - one parameter per option
+    venue: Path,
+    page: str | None,
+    *,
+    sign: bool,
+    max_transfers: int | None,
+    max_total: str | None,
+    all_runs: bool,
+    allow_missing_taps: bool,
+    no_page: bool,
+    as_json: bool,
+    **network: Any,
 ) -> None:
     """Preview a payout run, or sign it.
 
     The office first fetches updates from the devices, and new claims from the guest page. Signing needs an event that
-    has ended, with all nights complete. Readers decline a wristband once they know of its payout.
+    has ended, with all nights complete. Readers decline a wristband once they know of its payout. If your bank limits
+    a file, give its limits: the next run takes the rest.
     """
 
     def review(plan: Plan) -> bool:
         if not as_json:
-            echo_lines([*reports.plan_lines(plan), ""] if plan.payments else reports.plan_lines(plan))
+            echo_lines([*reports.plan_lines(plan), ""] if plan.runs else reports.plan_lines(plan))
         return sign
 
     is_reached = _fetch_entries(venue, network)
-    plan, run_id = _connect(venue, **network).create_run(
+    plan, run_ids = _connect(venue, **network).create_runs(
         review,
+        RunLimits(max_transfers, max_total or "", all_runs),
         page,
         use_page=not no_page,
         allow_missing_taps=allow_missing_taps,
-        on_fetched=lambda fetched: click.echo(reports.fetched_text(fetched), err=True),
+        on_fetched=lambda fetched: click.echo(fetched_text(fetched), err=True),
     )
     if as_json:
-        print_json(reports.plan_document(plan, run_id))
-    elif run_id is not None:
-        echo(f"Signed run {short_id(run_id)}. No money moves until you export it and submit the files. Next:")
-        echo(f"  {office_command(venue, 'payouts', 'export', short_id(run_id))} --name NAME --iban IBAN")
-    elif plan.payments:
+        print_json(reports.plan_document(plan, run_ids))
+    elif run_ids:
+        echo(f"{reports.signed_text(run_ids)} Next:")
+        echo(f"  {office_command(venue, 'payouts', 'export', '--all' if run_ids[1:] else short_id(run_ids[0]))}")
+    elif plan.runs:
         echo_lines(f"This cannot be signed yet: {obstacle}." for obstacle in plan.obstacles)
         echo("Preview: nothing was signed." + ("" if plan.obstacles else " To go ahead, add --sign."))
-    if run_id is not None:
+    if run_ids:
         _publish(venue, network, is_reached=is_reached)
 
 
 @payouts.command()
-@click.argument("name", metavar="[RUN]", required=False)
+@click.argument("names", metavar="[RUN]...", nargs=-1)
 @venue_option
-@click.option("--name", "holder", metavar="NAME", help="Holder of the account to pay from, for SEPA transfers.")
-@click.option("--iban", help="IBAN of the account to pay from.")
+@click.option("--all", "all_runs", is_flag=True, help="Export every run that awaits its files.")
+@click.option("--name", "holder", metavar="NAME", help="Holder of the account to pay from, if not the stored payer.")
+@click.option("--iban", help="IBAN of that account.")
 @click.option("--bic", default="", help="Its BIC, if your bank requires it.")
 @click.option(
     "--date", "day", type=click.DateTime(["%Y-%m-%d"]), metavar="YYYY-MM-DD", help="Execution date [default: today]."
@@ -117,9 +164,10 @@ def run(
 @network_options
 @json_option
 def export(  # noqa: PLR0913 - one parameter per option
-    name: str | None,
+    names: tuple[str, ...],
     venue: Path,
     *,
+    all_runs: bool,
     holder: str | None,
     iban: str | None,
     bic: str,
@@ -137,19 +185,22 @@ def export(  # noqa: PLR0913 - one parameter per option
     The office must reach the ledger, to make sure that no other office pays the same money. mDNS can find it too.
     Exporting again gives the same files. RUN may be left out if only one run awaits its export.
     """
-    debtor = make_debtor(holder or "", iban or "", bic) if holder or iban or bic else None
+    if names and all_runs:
+        raise click.UsageError("give either runs or --all; nothing was exported")
+    payers = [make_payer({"name": holder or "", "iban": iban or "", "bic": bic})] if holder or iban or bic else []
     today = datetime.now().astimezone().date()
-    options = ExportOptions(today, debtor, day.date() if day else None, decimal_comma, earlier_runs)
+    options = ExportOptions(today, payers, day.date() if day else None, decimal_comma, earlier_runs)
+    if warning := options.date_warning():
+        click.echo(f"WARNING: {warning}", err=True)
+        if is_declined("Export anyway?", use_stderr=True):
+            raise LocalError("not confirmed, so nothing was released")
     prepare_directory(out)
     _fetch_entries(venue, network)
-    result, paths = _connect(venue, **network).export(name, options, out, page, use_page=not no_page)
-    entries = entries_file(out, result)
+    exported = _connect(venue, **network).export(None if all_runs else names, options, out, page, use_page=not no_page)
     if as_json:
-        files: reports.Document = {"files": list(map(str, paths)), "is_repeat": result.is_repeat}
-        left_out, saved = list(map(reports.held_fields, result.left_out)), str(entries) if entries else None
-        print_json({**reports.run_fields(result.run), **files, "left_out": left_out, "entries_file": saved})
+        print_json(reports.export_document(exported, as_list=all_runs or len(names) > 1))
     else:
-        echo_lines(reports.export_lines(result, paths, entries))
+        echo_lines(reports.export_lines(exported))
 
 
 @payouts.command("list")
@@ -161,7 +212,8 @@ def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
     open_authority(venue / AUTHORITY_DIRECTORY)
     with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
         currency = event_config(holdings.views).currency
-        runs = find_runs(holdings.views) if name is None else [select_run(holdings.views, name)]
+        runs = find_runs(holdings.views)
+    runs = runs if name is None else [select_run(runs, name)]
     if as_json and name is None:
         print_json({"currency": currency.code, "runs": list(map(reports.run_fields, runs))})
     elif as_json:
@@ -174,17 +226,37 @@ def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
 
 
 @payouts.command()
-@click.argument("payment_ids", metavar="PAYMENT_ID...", nargs=-1, required=True)
+@click.argument("payment_ids", metavar="[PAYMENT_ID]...", nargs=-1)
 @venue_option
+@click.option("--from", "file", type=FILE, help="A CSV file or workbook with a column 'payment id', or a list of ids.")
+@dry_run_option
 @network_options
-def returned(payment_ids: tuple[str, ...], venue: Path, **network: Any) -> None:
+def returned(payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, dry_run: bool, **network: Any) -> None:
     """Record transfers that the bank has returned.
 
     Do this only once your bank statement shows the money. PAYMENT_ID is the transfer's end-to-end reference there. The
     balance is restored, and the guest must make a new claim.
     """
+
+    def review(reversal: Reversal) -> bool:
+        if file or dry_run:
+            echo_lines(reports.return_lines(reversal))
+        if file and not dry_run and is_declined("Record these returns?"):
+            raise LocalError("not confirmed, so nothing was changed")
+        return not dry_run
+
+    if bool(payment_ids) == bool(file):
+        raise click.UsageError("give either payment ids or --from; nothing was changed")
+    dialogue = ImportDialogue(dry_run)
+    if file is not None:
+        data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of returns")
+        payment_ids = tuple(read_returns(data, dialogue.note))
     is_reached = _fetch_entries(venue, network)
-    for payout in record_returns(_connect(venue, **network), payment_ids).payouts:
+    reversal = record_returns(_connect(venue, **network), payment_ids, review)
+    if dry_run:
+        dialogue.end_dry_run()
+        return
+    for payout in reversal.payouts:
         subject = f"Payment {payout.id.hex()} for wristband {wristband_number(payout.body.card)}"
         outcome = "is recorded as returned. The guest can claim again"
         echo(f"{subject} {'was already recorded as returned' if payout.is_reversed else outcome}.")
@@ -195,15 +267,16 @@ def returned(payment_ids: tuple[str, ...], venue: Path, **network: Any) -> None:
 @click.argument("name", metavar="RUN")
 @venue_option
 @click.option("--not-submitted", is_flag=True, help="Also cancel exported payouts: the bank will never pay the files.")
+@click.option("--file", type=click.Choice(list(FILE_METHODS), case_sensitive=False), help="Cancel only this file.")
 @network_options
-def cancel(name: str, venue: Path, *, not_submitted: bool, **network: Any) -> None:
+def cancel(name: str, venue: Path, file: str | None, *, not_submitted: bool, **network: Any) -> None:
     """Cancel a run, so that a later run can pay its claims.
 
-    Use --not-submitted only if the bank has rejected all of the run's files or never received them, and you have
-    destroyed every copy. Otherwise guests are paid twice.
+    Use --not-submitted only if the bank has rejected the run's files or never received them, and you have destroyed
+    every copy. Otherwise guests are paid twice. If it has paid one of two files, name the other with --file.
     """
     is_reached = _fetch_entries(venue, network)
-    cancelled = cancel_run(_connect(venue, **network), name, not_submitted=not_submitted)
+    cancelled = cancel_run(_connect(venue, **network), name, not_submitted=not_submitted, file=file)
     echo(f"Cancelled {format_count(len(cancelled.payouts), 'payout')}. The next run includes their claims.")
     _publish(venue, network, is_reached=is_reached)
 

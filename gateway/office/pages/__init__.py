@@ -6,6 +6,7 @@ from gateway.office.handlers import Routes
 from gateway.office.pages import (
     adjustments,
     cases,
+    claims,
     closing,
     devices,
     exports,
@@ -31,6 +32,7 @@ MODULES: Final = (
     settings,
     closing,
     adjustments,
+    claims,
     payouts,
     summary,
     traders,

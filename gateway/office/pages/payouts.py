@@ -1,10 +1,11 @@
-"""Claims and payout runs. Claims are decrypted only by actions, because that takes seconds at a large event."""
+"""The page of the guest payouts, and its actions on runs."""
 
 from __future__ import annotations
 
-from collections import Counter
+import re
+from dataclasses import asdict
 from datetime import date, datetime
-from typing import Final
+from typing import Any, Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
@@ -14,22 +15,19 @@ from gateway.office.text import payouts as reports
 from mesh.errors import LocalError, StorageError
 from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.messages import message_of
-from mesh.office.payouts.bank_files import make_debtor
-from mesh.office.payouts.claim import Claim
-from mesh.office.payouts.claim_store import unrejected_claim_ids
-from mesh.office.payouts.claims import Imported, fetch_claims, open_with_views
-from mesh.office.payouts.directory import DirectoryOffice, entries_file
-from mesh.office.payouts.payee import format_iban
+from mesh.office.payouts.claims import open_claims, update_payer
+from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.payouts.payer import PAYER_FIELDS, Payer, make_payer
 from mesh.office.payouts.planning import Plan, run_obstacles
 from mesh.office.payouts.procedure import Reversal, cancel_run, record_returns
 from mesh.office.payouts.release import ExportOptions
-from mesh.office.payouts.runs import SHORT_ID_DIGITS, find_runs, short_id, total_minor
-from mesh.office.payouts.selection import ClaimStatus
-from mesh.remedies import ListClaims
-from mesh.views.wristbands.number import wristband_number
+from mesh.office.payouts.return_list import read_returns
+from mesh.office.payouts.run_limits import RunLimits
+from mesh.office.payouts.runs import FILE_METHODS, SHORT_ID_DIGITS, find_runs, total_minor
 from mesh.views.wristbands.payouts import PayoutState
 
 _BANK_FILES: Final = "bank"
+_ALL_RUNS: Final = "all"
 _ROWS_SHOWN_MAX: Final = 200
 
 routes = Routes()
@@ -54,9 +52,14 @@ def payouts(visit: Visit) -> Page:
     with visit.replica() as replica:
         runs, obstacles = find_runs(replica.holdings.views), list(run_obstacles(replica.holdings))
         with_balance = replica.reporter.money.wristbands.not_emptied
-    files, claims = list_exports(visit.venue, _BANK_FILES), set[bytes]()
+    names = {f"payouts-{run.name}.{suffix}": (run, suffix) for run in runs for suffix in FILE_METHODS}
+    cancelled = {name for name, (run, suffix) in names.items() if run.is_file_cancelled(suffix)}
+    files = {path: link for path, link in list_exports(visit.venue, _BANK_FILES).items() if path.name not in cancelled}
+    claims, payers, code_count = set[bytes](), list[Payer](), 0
     try:
-        claims = unrejected_claim_ids(visit.venue)
+        with open_claims(visit.venue) as opened:
+            store = opened.store
+            claims, payers, (code_count, _) = store.unrejected_ids(), store.payers(), store.count_printed_codes()
     except StorageError as error:  # Downloads and returned transfers need no claims.
         obstacles.append(message_of(error))
     return Page(
@@ -66,57 +69,14 @@ def payouts(visit: Visit) -> Page:
         obstacles=obstacles,
         runs=[reports.run_fields(run) | {"name": run.name} for run in runs],
         files=files,
+        rejectable={
+            name: name for name, (run, suffix) in names.items() if run.in_file(suffix) and name not in cancelled
+        },
+        payer=asdict(payers[0]) if payers else {},
+        payer_fields=PAYER_FIELDS,
+        code_count=code_count,
         state_labels=reports.STATE_LABELS,
     )
-
-
-@routes.action("/payouts/fetch", "Fetching claims")
-def fetch(form: Submission) -> Done:
-    return Done(reports.fetched_text(fetch_claims(form.venue)))
-
-
-@routes.action("/payouts/import", "Importing claims")
-def import_claims(form: Submission) -> Done:
-    data, notes = form.upload("list", csv_bytes_max=CLAIM_LIST_BYTES_MAX), list[str]()
-
-    def review(listed: Imported) -> bool:
-        lines = [*reports.import_lines(listed, dry_run=True), *notes]
-        form.confirm("text_preview.html", button="Import", title="Import these claims?", lines=lines)
-        return True
-
-    with open_with_views(form.venue, use_page=False) as (claims, views):
-        imported = claims.import_list(views, data, notes.append, review)
-    lines = list(reports.import_lines(imported, dry_run=False))
-    if competing := imported.statuses[ClaimStatus.COMPETING]:
-        lines.append(ListClaims().offer(f"Competing claims: {competing:,}. Choose one per wristband."))
-    return Done(*lines)
-
-
-@routes.action("/payouts/claims", "Reading the claims")
-def list_claims(form: Submission) -> Page:
-    digits = "".join(filter(str.isalnum, form.text("number"))).lower()
-    with open_with_views(form.venue, use_page=False) as (claims, views):
-        stored = [one for one in claims.store.load() if one.claim.wristband.hex().startswith(digits)]
-        listed = list(reports.claim_documents(views, stored, show_accounts=form.flag("show_accounts")))
-    listed.sort(key=lambda claim: claim["status"] != ClaimStatus.COMPETING)
-    counts = Counter(claim["status"] for claim in listed)
-    return Page("claims.html", claims=listed[:_ROWS_SHOWN_MAX], counts=counts, search=form.data)
-
-
-@routes.action("/payouts/decide", "Recording the decision")
-def decide(form: Submission) -> Done:
-    verb, name = ("Choose", form.text("choose")) if form.flag("choose") else ("Reject", form.text("reject"))
-
-    def review(claim: Claim) -> None:
-        payee = "a donation" if claim.payee is None else f"{claim.payee.name}, {format_iban(claim.payee.account)}"
-        lines = [f"Wristband {wristband_number(claim.wristband)}: {payee}."]
-        lines += ["The wristband's other claims will be rejected."] if form.flag("choose") else []
-        form.confirm("text_preview.html", button=verb, title=f"{verb} this claim?", lines=lines)
-
-    with open_with_views(form.venue, use_page=not form.flag("no_page")) as (claims, views):
-        if form.flag("choose"):
-            return Done(*reports.chosen_lines(*claims.choose(views, name, review)), to="/payouts")
-        return Done(f"Rejected {reports.claim_text(claims.reject(views, name, review))}.", to="/payouts")
 
 
 @routes.action("/payouts/run", "Preparing the payout run")
@@ -124,29 +84,61 @@ def run(form: Submission) -> Done | Page:
     labels = {method.name.lower(): label for method, label in reports.METHOD_LABELS.items()}
     context = {"methods": labels, "describe_hold": reports.describe_hold, "rows_max": _ROWS_SHOWN_MAX}
 
+    def show(plan: Plan) -> dict[str, Any]:
+        return context | {"plan": reports.plan_document(plan), "limit_lines": reports.limit_lines(plan)}
+
     def review(plan: Plan) -> bool:
-        if can_sign := bool(plan.payments) and not plan.obstacles:
-            form.confirm("run_preview.html", button="Sign the run", plan=reports.plan_document(plan, None), **context)
+        if can_sign := bool(plan.runs) and not plan.obstacles:
+            form.confirm("run_preview.html", button="Sign the runs" if plan.runs[1:] else "Sign the run", **show(plan))
         return can_sign
 
+    if not re.fullmatch("([1-9][0-9]{0,8})?", count := form.text("max_transfers")):
+        raise LocalError("the most transfers in a run must be a whole number, such as 500")
+    limits = RunLimits(int(count) if count else None, form.text("max_total"), form.flag("all_runs"))
     use_page, allow_missing_taps = not form.flag("no_page"), form.flag("allow_missing_taps")
-    plan, run_id = _office(form).create_run(review, use_page=use_page, allow_missing_taps=allow_missing_taps)
-    if run_id is None:
-        return Page("run.html", plan=reports.plan_document(plan, None), **context)
-    return Done(f"Signed run {short_id(run_id)}. No money moves until you export it and submit the files.")
+    plan, run_ids = _office(form).create_runs(review, limits, use_page=use_page, allow_missing_taps=allow_missing_taps)
+    return Done(reports.signed_text(run_ids)) if run_ids else Page("run.html", **show(plan))
+
+
+@routes.action("/payouts/payer", "Storing the account")
+def set_payer(form: Submission) -> Done:
+    update_payer(form.venue, {key: form.text(key) for key in PAYER_FIELDS})
+    return Done("Stored the account to pay from.")
 
 
 @routes.action("/payouts/export", "Exporting the run")
 def export(form: Submission) -> Done:
-    account = form.text("holder"), form.text("iban"), form.text("bic")
-    debtor = make_debtor(*account) if any(account) else None
+    account = {"name": form.text("holder"), "iban": form.text("iban"), "bic": form.text("bic")}
+    payers = [make_payer(account)] if any(account.values()) else []
     today, day = datetime.now().astimezone().date(), parse_day(form.text("day"))
-    options = ExportOptions(today, debtor, day, form.flag("decimal_comma"), form.text("earlier_runs"))
-    office, directory = _office(form), export_directory(form.venue, _BANK_FILES)
-    result, paths = office.export(form.text("run"), options, directory, use_page=not form.flag("no_page"))
-    entries = entries_file(directory, result)
-    links = {f"Download {path.name}": download_address(path) for path in (*paths, entries) if path}
-    return Done(*filter(None, reports.export_lines(result, paths, entries)), links=links)
+    options = ExportOptions(today, payers, day, form.flag("decimal_comma"), form.text("earlier_runs"))
+    if warning := options.date_warning():
+        form.confirm("text_preview.html", button="Export", title="Export with this date?", lines=[warning])
+    names = None if form.text("run") == _ALL_RUNS else [form.text("run")]
+    directory = export_directory(form.venue, _BANK_FILES)
+    exported = _office(form).export(names, options, directory, None, use_page=not form.flag("no_page"))
+    paths = [*(path for _, paths in exported.runs for path in paths), exported.entries]
+    links = {f"Download {path.name}": download_address(path) for path in paths if path}
+    return Done(*filter(None, reports.export_lines(exported)), links=links)
+
+
+@routes.action("/payouts/rejected", "Cancelling the file")
+def cancel_file(form: Submission) -> Done:
+    name, _, suffix = form.text("file").removeprefix("payouts-").partition(".")
+
+    def review(reversal: Reversal) -> None:
+        total = reversal.currency.format(total_minor(reversal.payouts))
+        warning = (
+            "Confirm only if your bank has rejected the whole file or never received it, and you have destroyed every "
+            "copy. If the bank still pays it, these guests are paid twice."
+        )
+        lines = [f"Transfers in this file: {len(reversal.payouts):,}, {total}.", warning]
+        form.confirm("text_preview.html", button="Cancel the file", title=f"Cancel {form.text('file')}?", lines=lines)
+
+    if suffix not in FILE_METHODS:
+        raise LocalError("choose a bank file")
+    cancelled = cancel_run(_office(form), name, review, not_submitted=True, file=suffix)
+    return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. Nobody has to claim again: sign a new run.")
 
 
 @routes.action("/payouts/cancel", "Cancelling the run")
@@ -164,17 +156,16 @@ def cancel(form: Submission) -> Done:
 
 @routes.action("/payouts/returned", "Recording the returned transfer")
 def returned(form: Submission) -> Done:
-    def describe(reversal: Reversal) -> str:
-        body = reversal.payouts[0].body
-        return f"{reversal.currency.format(body.amount_minor)} for wristband {wristband_number(body.card)}"
+    def review(reversal: Reversal) -> bool:
+        warning = (
+            "This restores the balances, and cannot be undone. Confirm only if your bank statement shows the money."
+        )
+        table = reports.payouts_table(reversal.payouts[:_ROWS_SHOWN_MAX], reversal.currency)
+        lines = [*reports.return_lines(reversal), warning, *notes]
+        form.confirm("text_preview.html", button="Record", title="Record as returned?", lines=lines, table=table)
+        return True
 
-    def review(reversal: Reversal) -> None:
-        lines = [
-            f"Payment {reversal.payouts[0].id.hex()}: {describe(reversal)}.",
-            "This restores the balance, and cannot be undone. Confirm only if your bank statement shows the money.",
-        ]
-        form.confirm("text_preview.html", button="Record", title="Record a returned transfer?", lines=lines)
-
-    result = record_returns(_office(form), [form.text("payment")], review)
-    verb = "was already" if result.payouts[0].is_reversed else "is"
-    return Done(f"The transfer of {describe(result)} {verb} recorded as returned. The guest can claim again.")
+    notes, ids = list[str](), [form.text("payment")]
+    if not form.flag("payment"):
+        ids = read_returns(form.upload("list", csv_bytes_max=CLAIM_LIST_BYTES_MAX), notes.append)
+    return Done(*reports.return_lines(record_returns(_office(form), ids, review)), "These guests can claim again.")

@@ -1,9 +1,10 @@
-"""The output of `tapmesh payouts`, as JSON documents and as text. Bank details appear only where they are asked for."""
+"""Payout runs and their bank files, as JSON documents and as text."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -13,15 +14,13 @@ from mesh.core.text import format_count
 from mesh.entries.bank_payout import PayoutMethod
 from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.messages import capitalise
-from mesh.office.payouts.claim import Claim
-from mesh.office.payouts.claims import Fetched, Imported
+from mesh.office.payouts.directory import Exported
 from mesh.office.payouts.payee import format_iban
+from mesh.office.payouts.payer import PAYER_FIELDS, Payer
 from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
-from mesh.office.payouts.procedure import Export
+from mesh.office.payouts.procedure import Export, Reversal
 from mesh.office.payouts.runs import Run, short_id, total_minor
-from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
 from mesh.remedies import BackUp, CancelRun, ListCases, ListClaims, SettleMissingTaps, advise, option
-from mesh.views.device_views import DeviceViews
 from mesh.views.payable import Hold
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
@@ -71,37 +70,12 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ClaimHold.EXPIRED: advise(
         "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")
     ),
-    ClaimHold.NAME_NOT_LATIN: "Ask the guest how the bank spells the name, and import a new claim.",
+    ClaimHold.NAME_NOT_LATIN: "The guest must claim again, or tell you how the bank spells the name.",
+    ClaimHold.INVALID_ACCOUNT: ListClaims().offer("Reject the claim, and get the right number from the guest."),
+    ClaimHold.ABOVE_LIMIT: "Sign a run with a higher limit.",
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",
 }
 _HELD_SHOWN_MAX: Final = 50
-_DIGITS_SHOWN: Final = 4
-
-
-def fetched_text(fetched: Fetched) -> str:
-    text = f"Fetched {format_count(fetched.new, 'new claim')}; the guest page has {fetched.on_page:,}."
-    text += f" Rejected or erased at another copy of the office: {fetched.withdrawn:,}." if fetched.withdrawn else ""
-    return text + (f" Skipped as damaged or invalid: {len(fetched.unreadable):,}." if fetched.unreadable else "")
-
-
-def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
-    verb = "The list has" if dry_run else "Imported"
-    yield f"{verb} {format_count(imported.new, 'new claim')}; already imported: {imported.known:,}."
-    if count := imported.statuses[ClaimStatus.RETURNED]:
-        yield f"Not paid again, because the transfer was returned: {count:,}. Correct the row, or raise its 'attempt'."
-    if paid := imported.already_paid:
-        numbers = ", ".join(map(wristband_number, paid[:_HELD_SHOWN_MAX])) + ", ..." * (len(paid) > _HELD_SHOWN_MAX)
-        yield f"WARNING: already paid out for another claim, and not paid again: {numbers}."
-
-
-def chosen_lines(chosen: Claim, rejected: Sequence[Claim]) -> Iterator[str]:
-    yield f"Chose {claim_text(chosen)}."
-    if rejected:
-        yield f"Rejected: {', '.join(short_id(claim.id) for claim in rejected)}."
-
-
-def claim_text(claim: Claim) -> str:
-    return f"claim {short_id(claim.id)} for wristband {wristband_number(claim.wristband)}"
 
 
 def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency) -> list[str]:
@@ -134,7 +108,7 @@ def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list
 
 
 def held_fields(held: HeldBack) -> Document:
-    return {**_wristband_fields(held.wristband), "amount_minor": held.amount_minor, "reasons": list(held.reasons)}
+    return {**wristband_fields(held.wristband), "amount_minor": held.amount_minor, "reasons": list(held.reasons)}
 
 
 def plan_lines(plan: Plan) -> Iterator[str]:
@@ -142,33 +116,70 @@ def plan_lines(plan: Plan) -> Iterator[str]:
     empty = f"Nothing is due for {format_count(plan.nothing_due, 'claimed wristband')}: empty, or already in a run."
     return join_sections(
         format_section("To pay", totals_lines(amounts, plan.currency)) if amounts else ["There is nothing to pay."],
+        limit_lines(plan),
         held_lines("Held back", plan.held, plan.currency),
         [empty] if plan.nothing_due else [],
     )
 
 
-def plan_document(plan: Plan, run_id: bytes | None) -> Document:
+def limit_lines(plan: Plan) -> list[str]:
+    lines = [f"The limits split this into {len(plan.runs):,} runs."] if len(plan.runs) > 1 else []
+    if plan.deferred:
+        total = plan.currency.format(sum(payment.payable.amount_minor for payment in plan.deferred))
+        lines.append(f"Left for the next run: {format_count(len(plan.deferred), 'transfer')}, {total}.")
+    return lines
+
+
+def signed_text(run_ids: Sequence[bytes]) -> str:
+    subject, it = (f"{len(run_ids):,} runs", "them") if run_ids[1:] else (f"run {short_id(run_ids[0])}", "it")
+    return f"Signed {subject}. No money moves until you export {it} and submit the files."
+
+
+def plan_document(plan: Plan, run_ids: Sequence[bytes] = ()) -> Document:
     payments = [
         {
             "claim": payment.claim.id.hex(),
-            **_wristband_fields(payment.claim.wristband),
+            **wristband_fields(payment.claim.wristband),
             "amount_minor": payment.payable.amount_minor,
             "method": payment.method.name.lower(),
         }
         for payment in plan.payments
     ]
     return {
-        "run": None if run_id is None else run_id.hex(),
+        "run": run_ids[0].hex() if run_ids else None,
+        "runs": [run_id.hex() for run_id in run_ids],
         "currency": plan.currency.code,
         "total_minor": sum(payment.payable.amount_minor for payment in plan.payments),
         "payments": payments,
+        "deferred": {"count": len(plan.deferred), "amount_minor": sum(x.payable.amount_minor for x in plan.deferred)},
         "held_back": list(map(held_fields, plan.held)),
         "nothing_due": plan.nothing_due,
         "obstacles": list(plan.obstacles),
     }
 
 
-def export_lines(result: Export, paths: list[Path], entries: Path | None) -> Iterator[str]:
+def export_lines(exported: Exported) -> Iterator[str]:
+    lines = []
+    if any(paths and not result.is_repeat for result, paths in exported.runs):
+        lines.append("Submit each file to your bank once, and keep it as an accounting record.")
+    if entries := exported.entries:
+        lines.append(f"Copy {entries} to another disk. It is not for the bank: it tells a restored office of this run.")
+        lines.append(advise("Then ", BackUp("FILE"), "."))
+    return join_sections(*(list(_run_export_lines(*one)) for one in exported.runs), lines)
+
+
+def export_document(exported: Exported, *, as_list: bool) -> Document:
+    runs = [
+        run_fields(result.run)
+        | {"files": list(map(str, paths)), "is_repeat": result.is_repeat}
+        | {"left_out": list(map(held_fields, result.left_out))}
+        for result, paths in exported.runs
+    ]
+    entries = None if exported.entries is None else str(exported.entries)
+    return ({"runs": runs} if as_list else runs[0]) | {"entries_file": entries}
+
+
+def _run_export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
     run, files, totals = result.run, result.files, list[str]()
     if files is not None:
         amounts = [(payout.body.method, payout.body.amount_minor) for payout in files.payouts]
@@ -177,14 +188,27 @@ def export_lines(result: Export, paths: list[Path], entries: Path | None) -> Ite
     lines = [f"Wrote {path}" for path in paths] or ["There are no transfers, so there is no file for the bank."]
     if paths and result.is_repeat:
         lines.append("WARNING: this run was exported before. Submit these files only if your bank does not have them.")
-    elif paths:
-        lines.append("Submit each file to your bank once, and keep it as an accounting record.")
     if pending := run.in_state(PayoutState.PENDING):
         lines.append(f"Not in the files: {len(pending):,}. To pay them in a new run, first cancel run {run.name}.")
-    if entries:
-        lines.append(f"Copy {entries} to another disk. It is not for the bank: it tells a restored office of this run.")
-        lines.append(advise("Then ", BackUp("FILE"), "."))
     return join_sections(totals, held_lines("Left out and cancelled", result.left_out, result.currency), lines)
+
+
+def return_lines(reversal: Reversal) -> Iterator[str]:
+    """Describe the returns that are about to be recorded."""
+    new = [payout for payout in reversal.payouts if not payout.is_reversed]
+    yield f"Returned transfers: {len(new):,}, {reversal.currency.format(total_minor(new))}."
+    if known := len(reversal.payouts) - len(new):
+        yield f"Already recorded: {known:,}."
+    if names := ", ".join(map(short_id, reversal.whole_runs)):
+        yield (
+            f"WARNING: this is every transfer of run {names}. If the bank rejected the file, cancel it instead, so "
+            "that nobody has to claim again. If the money has not come back, these guests can be paid twice."
+        )
+
+
+def payer_lines(payer: Payer) -> list[str]:
+    values = asdict(payer) | {"iban": format_iban(payer.iban)}
+    return format_table([(field.label, values[key]) for key, field in PAYER_FIELDS.items() if values[key]])
 
 
 def run_fields(run: Run) -> Document:
@@ -195,7 +219,7 @@ def run_fields(run: Run) -> Document:
 
 def runs_lines(runs: Sequence[Run], currency: Currency) -> list[str]:
     rows = [
-        (run.name, _local_time(run.signed_ms), label, f"{len(group):,}", currency.format(total_minor(group)))
+        (run.name, local_time(run.signed_ms), label, f"{len(group):,}", currency.format(total_minor(group)))
         for run in runs
         for state, label in STATE_LABELS.items()
         if (group := run.in_state(state))
@@ -209,14 +233,14 @@ def payout_fields(payout: SignedPayout) -> Document:
     return {
         "payment_id": payout.id.hex(),
         "claim": body.claim.hex(),
-        **_wristband_fields(body.card),
+        **wristband_fields(body.card),
         "amount_minor": body.amount_minor,
         "method": body.method.name.lower(),
         "state": payout.state.value,
     }
 
 
-def payouts_lines(payouts: Sequence[SignedPayout], currency: Currency) -> list[str]:
+def payouts_table(payouts: Sequence[SignedPayout], currency: Currency) -> list[Sequence[str]]:
     rows = [
         (
             payout.id.hex(),
@@ -227,56 +251,18 @@ def payouts_lines(payouts: Sequence[SignedPayout], currency: Currency) -> list[s
         )
         for payout in payouts
     ]
-    return format_table([("Payment id", "Wristband", "Method", "State", "Amount"), *rows], "<<<<>")
+    return [("Payment id", "Wristband", "Method", "State", "Amount"), *rows]
 
 
-def claim_documents(views: DeviceViews, claims: Iterable[StoredClaim], *, show_accounts: bool) -> Iterator[Document]:
-    """Yield the claims by wristband. A claim in a run has the status of its latest payout."""
-    for wristband, group in by_wristband(claims).items():
-        payouts = views.cards.payouts.of(wristband)
-        statuses = classify_claims(group, payouts)
-        for stored in sorted(group, key=lambda one: one.claim.time_ms):
-            claim, payee = stored.claim, stored.claim.payee
-            own = [one for one in payouts if one.body.claim == claim.id and one.state is not PayoutState.CANCELLED]
-            status = statuses[claim.id].value
-            if statuses[claim.id] is ClaimStatus.ACTIVE:
-                status = STATE_LABELS[own[-1].state] if own else "open"
-            shown = payee and (format_iban(payee.account) if show_accounts else f"...{payee.account[-_DIGITS_SHOWN:]}")
-            yield {
-                "claim": claim.id.hex(),
-                **_wristband_fields(wristband),
-                "time_ms": claim.time_ms,
-                "source": "page" if stored.from_page else "import",
-                "status": status,
-                "payout_state": STATE_LABELS[own[-1].state] if own else None,
-                "name": payee and payee.name,
-                "account": shown,
-                "payment_ids": [payout.id.hex() for payout in own],
-            }
+def payouts_lines(payouts: Sequence[SignedPayout], currency: Currency) -> list[str]:
+    return format_table(payouts_table(payouts, currency), "<<<<>")
 
 
-def claims_lines(documents: Sequence[Document]) -> list[str]:
-    rows = [
-        (
-            short_id(bytes.fromhex(one["claim"])),
-            one["wristband"],
-            _local_time(one["time_ms"]),
-            one["source"],
-            ", ".join(dict.fromkeys(filter(None, (one["status"], one["payout_state"])))),
-            one["account"] or "donation",
-            one["name"] or "",
-        )
-        for one in documents
-    ]
-    header = ("Claim", "Wristband", "Received", "Source", "Status", "Account", "Account holder")
-    return format_table([header, *rows]) if rows else ["There are no such claims."]
-
-
-def _wristband_fields(wristband: bytes) -> Document:
+def wristband_fields(wristband: bytes) -> Document:
     return {"wristband": wristband_number(wristband), "wristband_id": wristband.hex()}
 
 
-def _local_time(time_ms: int) -> str:
+def local_time(time_ms: int) -> str:
     try:
         return datetime.fromtimestamp(time_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M")
     except (ValueError, OverflowError, OSError):

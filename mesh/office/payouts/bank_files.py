@@ -7,47 +7,21 @@ from being exported again.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from typing import Final
 
-from stdnum import bic as stdnum_bic
-
 from mesh.core.csv_export import NameCell, NumberCell, encode_csv
 from mesh.core.currency import Currency
-from mesh.office.payouts.payee import SEPA_COUNTRIES, BadPayee, Payee, parse_iban
-from mesh.office.payouts.sepa_text import has_sepa_spelling, to_sepa_text
-from mesh.remedies import Refusal, option
+from mesh.office.payouts.payee import Payee
+from mesh.office.payouts.payer import Payer
+from mesh.office.payouts.sepa_text import to_sepa_text
 
 SEPA_CURRENCY: Final = "EUR"
 CSV_COLUMNS: Final = ("payment_id", "name", "account", "bic", "country", "address", "amount", "currency", "reference")
 _NAMESPACE: Final = "urn:iso:std:iso:20022:tech:xsd:pain.001.001.09"
 _NAME_CHARS_MAX: Final = 70
-_REFERENCE_CHARS_MAX: Final = 140
-
-
-@dataclass(frozen=True, slots=True)
-class Debtor:
-    """The organiser's account. Only some banks require the BIC."""
-
-    name: str
-    iban: str = field(repr=False)
-    bic: str = ""
-
-
-def make_debtor(name: str, iban: str, bic: str = "") -> Debtor:
-    """Normalise and check the account to pay from, or raise `LocalError`."""
-    if not any(map(str.isalpha, name)) or not has_sepa_spelling(name):
-        raise Refusal(option("--name must give", "enter"), " the holder of the account to pay from, in Latin letters")
-    try:
-        iban = parse_iban(iban)
-    except BadPayee as error:
-        raise Refusal(option("--iban", "the IBAN"), f" must give the account to pay from, but {error}") from error
-    if iban[:2] not in SEPA_COUNTRIES:
-        raise Refusal(option("--iban must be", "pay from"), " an account in a SEPA country")
-    if bic and not (bic.isascii() and stdnum_bic.is_valid(bic)):
-        raise Refusal(option("--bic", "this"), " is not a valid BIC, which has 8 or 11 letters and digits")
-    return Debtor(to_sepa_text(name, _NAME_CHARS_MAX), iban, stdnum_bic.compact(bic))
+REFERENCE_CHARS_MAX: Final = 140
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,43 +34,55 @@ class Transfer:
 
 
 def encode_pain001(
-    message_id: str, created_ms: int, execution_date: date, debtor: Debtor, transfers: Sequence[Transfer]
+    message_id: str, created_ms: int, execution_date: date, payer: Payer, transfers: Sequence[Transfer]
 ) -> bytes:
     """Return a SEPA credit transfer initiation with one batch of at least one transfer, in euros."""
-    lines = _pain001_lines(message_id, created_ms, execution_date, debtor, transfers)
+    lines = _pain001_lines(message_id, created_ms, execution_date, payer, transfers)
     return "".join(f"{line}\n" for line in lines).encode("ascii")
 
 
 def _pain001_lines(
-    message_id: str, created_ms: int, execution_date: date, debtor: Debtor, transfers: Sequence[Transfer]
+    message_id: str, created_ms: int, execution_date: date, payer: Payer, transfers: Sequence[Transfer]
 ) -> Iterator[str]:
     """No character of the SEPA set needs escaping in XML."""
     created = datetime.fromtimestamp(created_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     total = _euros(sum(transfer.amount_minor for transfer in transfers))
     totals = f"<NbOfTxs>{len(transfers)}</NbOfTxs><CtrlSum>{total}</CtrlSum>"
-    name = f"<Nm>{to_sepa_text(debtor.name, _NAME_CHARS_MAX)}</Nm>"
-    bank = f"<BICFI>{debtor.bic}</BICFI>" if debtor.bic else "<Othr><Id>NOTPROVIDED</Id></Othr>"
+    name = f"<Nm>{to_sepa_text(payer.name, _NAME_CHARS_MAX)}</Nm>"
+    bank = f"<BICFI>{payer.bic}</BICFI>" if payer.bic else "<Othr><Id>NOTPROVIDED</Id></Othr>"
+    identity = f"<Id><OrgId><Othr><Id>{payer.id}</Id></Othr></OrgId></Id>" if payer.id else ""
+    initiator = f"<InitgPty>{name}{identity}</InitgPty>"
+    address = _postal_address(payer) if payer.needs_address(transfer.payee for transfer in transfers) else ""
     yield '<?xml version="1.0" encoding="UTF-8"?>'
     yield f'<Document xmlns="{_NAMESPACE}">'
     yield "<CstmrCdtTrfInitn>"
-    yield f"<GrpHdr><MsgId>{message_id}</MsgId><CreDtTm>{created}</CreDtTm>{totals}<InitgPty>{name}</InitgPty></GrpHdr>"
+    yield f"<GrpHdr><MsgId>{message_id}</MsgId><CreDtTm>{created}</CreDtTm>{totals}{initiator}</GrpHdr>"
     yield "<PmtInf>"
     yield f"<PmtInfId>{message_id}</PmtInfId><PmtMtd>TRF</PmtMtd><BtchBookg>true</BtchBookg>{totals}"
     yield "<PmtTpInf><SvcLvl><Cd>SEPA</Cd></SvcLvl></PmtTpInf>"
     yield f"<ReqdExctnDt><Dt>{execution_date.isoformat()}</Dt></ReqdExctnDt>"
-    yield f"<Dbtr>{name}</Dbtr><DbtrAcct><Id><IBAN>{debtor.iban}</IBAN></Id></DbtrAcct>"
+    yield f"<Dbtr>{name}{address}</Dbtr><DbtrAcct><Id><IBAN>{payer.iban}</IBAN></Id></DbtrAcct>"
     yield f"<DbtrAgt><FinInstnId>{bank}</FinInstnId></DbtrAgt><ChrgBr>SLEV</ChrgBr>"
     for transfer in transfers:
+        bic = transfer.payee.bic if payer.needs_address([transfer.payee]) else ""  # Only then may a bank ask for it.
+        agent = bic and f"<CdtrAgt><FinInstnId><BICFI>{bic}</BICFI></FinInstnId></CdtrAgt>"
         yield (
             f"<CdtTrfTxInf><PmtId><EndToEndId>{transfer.payment_id.hex()}</EndToEndId></PmtId>"
-            f'<Amt><InstdAmt Ccy="{SEPA_CURRENCY}">{_euros(transfer.amount_minor)}</InstdAmt></Amt>'
+            f'<Amt><InstdAmt Ccy="{SEPA_CURRENCY}">{_euros(transfer.amount_minor)}</InstdAmt></Amt>{agent}'
             f"<Cdtr><Nm>{to_sepa_text(transfer.payee.name, _NAME_CHARS_MAX)}</Nm></Cdtr>"
             f"<CdtrAcct><Id><IBAN>{transfer.payee.account}</IBAN></Id></CdtrAcct>"
-            f"<RmtInf><Ustrd>{to_sepa_text(transfer.reference, _REFERENCE_CHARS_MAX)}</Ustrd></RmtInf></CdtTrfTxInf>"
+            f"<RmtInf><Ustrd>{to_sepa_text(transfer.reference, REFERENCE_CHARS_MAX)}</Ustrd></RmtInf></CdtTrfTxInf>"
         )
     yield "</PmtInf>"
     yield "</CstmrCdtTrfInitn>"
     yield "</Document>"
+
+
+def _postal_address(payer: Payer) -> str:
+    tags = ("StrtNm", "BldgNb", "PstCd", "TwnNm", "Ctry")
+    parts = zip(tags, (payer.street, payer.building, payer.postcode, payer.town, payer.country), strict=True)
+    elements = "".join(f"<{tag}>{text}</{tag}>" for tag, text in parts if text)
+    return elements and f"<PstlAdr>{elements}</PstlAdr>"
 
 
 def _euros(cents: int) -> str:

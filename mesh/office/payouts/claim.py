@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from nacl.exceptions import CryptoError
@@ -16,14 +16,14 @@ from nacl.public import SealedBox
 from nacl.signing import SigningKey
 
 from mesh.core.bundle_key import seal_for
-from mesh.core.codec import decode_array, encode
+from mesh.core.codec import Value, decode_array, encode
 from mesh.core.online_check import CARD_BYTES
 from mesh.errors import PeerError
 from mesh.limits import SEALED_CLAIM_BYTES_MAX, TIME_MS_MAX
-from mesh.office.payouts.payee import BadPayee, Payee, make_payee
+from mesh.office.payouts.payee import BadPayee, Payee, parse_email, parse_payee
 
-CLAIM_VERSION: Final = 1
 CLAIM_ID_BYTES: Final = 16
+SEED_BYTES: Final = 32
 KEY_DOMAIN: Final = b"tapmesh/claim-key/1"
 
 
@@ -43,6 +43,8 @@ class Claim:
     """The id of the original claim, if the same browser sent this one to replace it or an earlier correction of it."""
     contested: bool = False
     """True if the page had to drop another claim for this wristband, which may have named another account."""
+    email: str = field(default="", repr=False)
+    """Optional. The organiser writes to it if the claim cannot be paid."""
 
     @property
     def original(self) -> bytes:
@@ -60,8 +62,11 @@ class ClaimKey:
 
     def open(self, sealed: bytes) -> Claim:
         """Decrypt and validate a claim, or raise :class:`BadClaim`. Anyone who has the public key can make one."""
+        return decode_claim(self.decrypt(sealed))
+
+    def decrypt(self, sealed: bytes) -> bytes:
         try:
-            return decode_claim(self._box.decrypt(sealed))
+            return self._box.decrypt(sealed)
         except CryptoError as error:
             raise BadClaim("the claim is damaged, or was sealed for another event") from error
 
@@ -72,9 +77,11 @@ def seal_claim(claim: Claim, public_key: bytes, seed: bytes) -> bytes:
 
 
 def encode_claim(claim: Claim) -> bytes:
+    """A claim without an email address has version 1, which every office can read."""
     payee = claim.payee
     details = None if payee is None else [payee.name, payee.account, payee.bic, payee.address]
-    return encode([CLAIM_VERSION, claim.id, claim.wristband, claim.time_ms, details, claim.corrects, claim.contested])
+    fields: list[Value] = [claim.id, claim.wristband, claim.time_ms, details, claim.corrects, claim.contested]
+    return encode([2, *fields, claim.email] if claim.email else [1, *fields])
 
 
 def decode_claim(data: bytes) -> Claim:
@@ -84,13 +91,24 @@ def decode_claim(data: bytes) -> Claim:
     except PeerError as error:
         raise BadClaim("the claim is malformed") from error
     match fields:
-        case [1, bytes(claim_id), bytes(wristband), int(time_ms), details, bytes() | None as corrects, bool(contested)]:
+        case [1, *common]:
+            email = ""
+        case [2, *common, str(email)]:
+            pass
+        case _:
+            raise BadClaim("the claim is malformed, or was made by a newer version")
+    match common:
+        case [bytes(claim_id), bytes(wristband), int(time_ms), details, bytes() | None as corrects, bool(contested)]:
             id_lengths = {len(claim_id), len(claim_id if corrects is None else corrects)}
             if id_lengths == {CLAIM_ID_BYTES} and len(wristband) == CARD_BYTES and 0 <= time_ms <= TIME_MS_MAX:
-                return Claim(claim_id, wristband, time_ms, _decode_payee(details), corrects, contested)
+                try:
+                    payee, email = _decode_payee(details), parse_email(email)
+                except BadPayee as error:
+                    raise BadClaim(f"the claim's details are invalid: {error}") from error
+                return Claim(claim_id, wristband, time_ms, payee, corrects, contested, email)
         case _:
             pass
-    raise BadClaim("the claim is malformed, or was made by a newer version")
+    raise BadClaim("the claim is malformed")
 
 
 def without_corrected(claims: Iterable[Claim]) -> list[Claim]:
@@ -105,9 +123,6 @@ def _decode_payee(details: object) -> Payee | None:
         case None:
             return None
         case [str(name), str(account), str(bic), str(address)]:
-            try:
-                return make_payee(name, account, bic, address)
-            except BadPayee as error:
-                raise BadClaim(f"the claim's bank details are invalid: {error}") from error
+            return parse_payee(name, account, bic, address)
         case _:
             raise BadClaim("the claim's bank details are malformed")

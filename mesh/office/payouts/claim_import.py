@@ -9,23 +9,25 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.errors import LocalError
+from mesh.limits import WRISTBAND_ROWS_MAX
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.commitments import Commitments
-from mesh.office.payouts.payee import Payee, make_payee
+from mesh.office.payouts.holder_columns import HOLDER, find_holder_columns
+from mesh.office.payouts.payee import BadPayee, Payee, find_fault, parse_email, parse_payee
 from mesh.spreadsheets.columns import words_of
-from mesh.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
+from mesh.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
 from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, is_decorated, is_remark, lone_text, total_subject
 from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
 from mesh.views.wristbands.number import DIGITS
 
-_COLUMNS: Final = ("wristband", "account holder", "iban")
-_OPTIONAL_COLUMNS: Final = ("first name", "last name", "account number", "bic", "address", "donation", "attempt")
-_GENERAL_NAME_HEADINGS: Final = frozenset({"name", "nom", "naam", "nombre", "nome"})
+_COLUMNS: Final = ("wristband", HOLDER, "iban")
+_OPTIONAL_COLUMNS: Final = ("account number", "bic", "address", "donation", "attempt", "email")
 _YES: Final = frozenset("yes y x true 1 ja j wahr oui vrai si donate donation spende don".split())
 _NO: Final = frozenset({"", *"no n false 0 nein falsch non faux nee".split()})
 _SEPARATORS: Final = re.compile(r"[-\s'#\u2010-\u2015\u2212]")
@@ -58,37 +60,59 @@ class WristbandIndex:
 
 
 def read_claims(
-    data: bytes, wristbands: WristbandIndex, commitments: Commitments, time_ms: int, *, note: Note = ignore_note
+    data: bytes,
+    wristbands: WristbandIndex,
+    commitments: Commitments,
+    time_ms: int,
+    *,
+    note: Note = ignore_note,
+    was_accepted: Callable[[Claim], bool] = lambda _: False,
 ) -> list[Claim]:
-    """Return the distinct claims in file order, or raise :class:`BadClaimList`."""
+    """Return the distinct claims in file order, or raise :class:`BadClaimList`.
+
+    A claim that `was_accepted` before need not be payable today: a restored office needs it to export its run again.
+    """
     try:
-        sheet = _find_list(data, note)
+        sheet, holder = _find_list(data, note)
     except BadSheet as error:
         raise _list_error(str(error)) from error
     skipped = SkippedRows(sheet)
     rows = [(line, cells) for line, cells in sheet.rows if not _skip(sheet, line, cells, skipped)]
     skipped.report(note)
-    problems, claims = skipped.unusable_cells(), dict[bytes, Claim]()
+    problems, claims, bad_emails = skipped.unusable_cells(), dict[bytes, Claim](), list[int]()
     for line, cells in rows:
+        texts = sheet.texts(cells) | {HOLDER: " ".join(cell_at(cells, index) for index in holder)}
         try:
             if any(map(str.strip, cells[len(sheet.names) :])):
                 raise LocalError(f"{sheet.misfit(cells)} (quote cells that contain the separator)")
-            claim = _parse_row(_with_full_name(sheet, sheet.texts(cells)), wristbands, commitments, time_ms)
+            claim = _parse_row(texts, wristbands, commitments, time_ms)
+            if claim.payee and (fault := find_fault(claim.payee)) and not was_accepted(claim):
+                raise fault
         except LocalError as error:
             problems.setdefault(line, f"{sheet.place(line)}: {error}")
-        else:
-            claims.setdefault(claim.id, claim)
+            continue
+        try:
+            claim = replace(claim, email=parse_email(texts.get("email", "")))
+        except BadPayee:
+            bad_emails.append(line)
+        claims.setdefault(claim.id, claim)
+    if bad_emails:
+        note(f"Invalid email addresses are not stored: {sheet.places(bad_emails)}.")
     if problems or not claims:
         raise _list_error(format_problems([problems[line] for line in sorted(problems)]) or "the list has no claims")
     return list(claims.values())
 
 
-def _find_list(data: bytes, note: Note) -> Sheet:
-    sheet = find_table(data, _COLUMNS, _COLUMNS[:1], note, _OPTIONAL_COLUMNS)
+def _find_list(data: bytes, note: Note) -> tuple[Sheet, list[int]]:
+    """Return the list, and the columns with the account holder's name."""
+    sheet = find_table(data, _COLUMNS, _COLUMNS[:1], note, _OPTIONAL_COLUMNS, rows_max=WRISTBAND_ROWS_MAX)
+    holder = find_holder_columns(sheet)
+    names = [HOLDER] if len(holder) == 1 else ["first name", "last name"]
+    sheet = replace(sheet, columns=sheet.without(HOLDER).columns | dict(zip(names, holder, strict=False)))
     sheet.note_columns(note)
     if sheet.columns.keys().isdisjoint(("iban", "account number", "donation")):
         raise BadSheet(f"{sheet.place(sheet.header)}: missing column 'iban'")
-    return sheet
+    return sheet, holder
 
 
 def _skip(sheet: Sheet, line: int, cells: list[str], skipped: SkippedRows) -> bool:
@@ -101,14 +125,6 @@ def _skip(sheet: Sheet, line: int, cells: list[str], skipped: SkippedRows) -> bo
     else:
         return False
     return True
-
-
-def _with_full_name(sheet: Sheet, texts: dict[str, str]) -> dict[str, str]:
-    """Beside `Vorname`, the column `Name` is the last name. A column `Kontoinhaber` is always the whole name."""
-    first, name, last = (texts.get(column, "") for column in ("first name", "account holder", "last name"))
-    if not name or sheet.names[sheet.columns["account holder"]] in _GENERAL_NAME_HEADINGS:
-        name = name if first and last and name else " ".join(filter(None, (first, name, last)))
-    return texts | {"account holder": name}
 
 
 def _parse_row(texts: Mapping[str, str], wristbands: WristbandIndex, commitments: Commitments, time_ms: int) -> Claim:
@@ -129,7 +145,7 @@ def _parse_payee(texts: Mapping[str, str]) -> Payee | None:
         return None
     if not account:
         raise LocalError("the IBAN is missing")
-    return make_payee(texts["account holder"], account, texts.get("bic", ""), texts.get("address", ""))
+    return parse_payee(texts[HOLDER], account, texts.get("bic", ""), texts.get("address", ""))
 
 
 def _list_error(problems: str) -> BadClaimList:

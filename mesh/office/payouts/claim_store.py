@@ -1,16 +1,21 @@
-"""The office's claims, in `DIR/claims.db`. They stay sealed to the claim key, and are opened only in memory.
+"""The office's claims, payers and printed codes, in `DIR/claims.db`. Bank details stay sealed to the claim key.
 
-Nothing here prevents a double payment: the signed entries do. If the file is lost, fetch and import the claims again.
+Nothing here prevents a double payment: the signed entries do. If the file is lost, fetch and import everything again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import json
+import secrets
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
+from dataclasses import asdict
 from pathlib import Path
 from typing import Final, cast
 
-from mesh.office.payouts.claim import ClaimKey
+from mesh.core.bundle_key import seal_for
+from mesh.office.payouts.claim import SEED_BYTES, ClaimKey
+from mesh.office.payouts.payer import Payer
 from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.shell.storage.store_file import Layout, StoreFile
 
@@ -22,6 +27,11 @@ _LAYOUT: Final = Layout(
         id BLOB PRIMARY KEY, sealed BLOB NOT NULL, from_page INTEGER NOT NULL, decision TEXT,
         is_withdrawn INTEGER NOT NULL DEFAULT 0
     );""",
+    """CREATE TABLE IF NOT EXISTS payer (sealed BLOB NOT NULL);
+    CREATE TABLE IF NOT EXISTS unfinished_export (run BLOB PRIMARY KEY) WITHOUT ROWID;
+    CREATE TABLE IF NOT EXISTS printed_code (
+        digest BLOB PRIMARY KEY, wristbands BLOB NOT NULL UNIQUE, is_sent INTEGER NOT NULL
+    ) WITHOUT ROWID;""",
 )
 _DECISIONS: Final[dict[object, Decision]] = {decision.value: decision for decision in Decision}
 
@@ -32,6 +42,10 @@ class ClaimStore:
 
     def ids(self) -> set[bytes]:
         return {cast("bytes", claim_id) for (claim_id,) in self._file.read("SELECT id FROM claim")}
+
+    def unrejected_ids(self) -> set[bytes]:
+        rows = self._file.read("SELECT id FROM claim WHERE decision IS NOT ?", [Decision.REJECTED.value])
+        return {cast("bytes", claim_id) for (claim_id,) in rows}
 
     def expected_on_page(self) -> set[bytes]:
         """Return the ids of the page's claims, except those that are known to have been erased there."""
@@ -47,10 +61,11 @@ class ClaimStore:
         ]
 
     def add(self, sealed_claims: Iterable[tuple[bytes, bytes]], *, from_page: bool) -> None:
-        """Store valid sealed claims by id. A claim that is already stored keeps its time and decision."""
+        """Store valid sealed claims by id. A claim that is already stored keeps its decision."""
         rows = [(claim_id, sealed, from_page) for claim_id, sealed in sealed_claims]
         with self._file.transaction():
-            self._file.db.executemany("INSERT OR IGNORE INTO claim VALUES (?, ?, ?, NULL, 0)", rows)
+            update = "ON CONFLICT DO UPDATE SET sealed = excluded.sealed"
+            self._file.db.executemany(f"INSERT INTO claim VALUES (?, ?, ?, NULL, 0) {update}", rows)
 
     def decide(self, decisions: Iterable[tuple[bytes, Decision]]) -> None:
         rows = [(decision.value, claim_id) for claim_id, decision in decisions]
@@ -68,14 +83,50 @@ class ClaimStore:
         with self._file.transaction():
             self._file.db.executemany("DELETE FROM claim WHERE id = ?", [(claim_id,) for claim_id in ids])
 
+    def payers(self) -> list[Payer]:
+        """Return the current payer, then the earlier ones, which are needed to export their runs again."""
+        rows = self._file.read("SELECT sealed FROM payer ORDER BY rowid DESC")
+        return [Payer(**json.loads(self.key.decrypt(cast("bytes", sealed)))) for (sealed,) in rows]
 
-def unrejected_claim_ids(venue: Path) -> set[bytes]:
-    """Read only the ids, which needs no key and no decryption. Raises `StorageError`."""
-    if not (venue / CLAIMS_FILE).exists():
-        return set()
-    with closing(StoreFile(venue / CLAIMS_FILE, "FULL", layout=_LAYOUT)) as file:
-        rows = file.read("SELECT id, decision FROM claim")
-        return {cast("bytes", claim_id) for claim_id, decision in rows if decision != Decision.REJECTED.value}
+    def set_payer(self, payer: Payer) -> None:
+        sealed = seal_for(json.dumps(asdict(payer)).encode(), self.key.public_key, secrets.token_bytes(SEED_BYTES))
+        with self._file.transaction():
+            self._file.db.execute("INSERT INTO payer VALUES (?)", (sealed,))
+
+    def unfinished_exports(self) -> set[bytes]:
+        """Return the ids of the runs that this office may have released without writing their files."""
+        return {cast("bytes", run) for (run,) in self._file.read("SELECT run FROM unfinished_export")}
+
+    def begin_exports(self, runs: Iterable[bytes]) -> None:
+        with self._file.transaction():
+            self._file.db.executemany("INSERT OR IGNORE INTO unfinished_export VALUES (?)", [(run,) for run in runs])
+
+    def finish_exports(self, runs: Iterable[bytes]) -> None:
+        with self._file.transaction():
+            self._file.db.executemany("DELETE FROM unfinished_export WHERE run = ?", [(run,) for run in runs])
+
+    def printed_codes(self) -> dict[bytes, bytes]:
+        return dict(
+            cast("Iterator[tuple[bytes, bytes]]", self._file.read("SELECT digest, wristbands FROM printed_code"))
+        )
+
+    def count_printed_codes(self) -> tuple[int, int]:
+        """Return the number of all codes, and of those that the guest page has not received."""
+        ((total, sent),) = self._file.read("SELECT count(*), coalesce(sum(is_sent), 0) FROM printed_code")
+        return cast("int", total), cast("int", total) - cast("int", sent)
+
+    def add_printed_codes(self, codes: Mapping[bytes, bytes]) -> None:
+        """A row replaces those with the same code or the same chip."""
+        with self._file.transaction():
+            self._file.db.executemany("INSERT OR REPLACE INTO printed_code VALUES (?, ?, 0)", list(codes.items()))
+
+    def mark_printed_codes_sent(self) -> None:
+        with self._file.transaction():
+            self._file.db.execute("UPDATE printed_code SET is_sent = 1")
+
+    def remove_printed_codes(self) -> None:
+        with self._file.transaction():
+            self._file.db.execute("DELETE FROM printed_code")
 
 
 @contextmanager

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import secrets
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from mesh.office.payouts.claim import BadClaim, Claim, seal_claim
+from mesh.core.currency import Currency
+from mesh.office.payouts.claim import SEED_BYTES, BadClaim, Claim, seal_claim
 from mesh.office.payouts.claim_import import WristbandIndex, read_claims
 from mesh.office.payouts.claim_store import ClaimStore, open_claim_store
 from mesh.office.payouts.commitments import Commitments
-from mesh.office.payouts.guest_page import GuestPageClient, claim_key, page_errors
+from mesh.office.payouts.contacts import Contact, find_contacts
+from mesh.office.payouts.guest_page import CODES, GuestPageClient, claim_key, page_errors
+from mesh.office.payouts.payer import Payer, make_payer
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims, destination
@@ -27,7 +30,7 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
-_SEED_BYTES: Final = 32
+_IN_A_FILE: Final = frozenset({PayoutState.RELEASED, PayoutState.RETURNED, PayoutState.IN_DOUBT})
 _Review = Callable[[Claim], None]
 
 
@@ -39,6 +42,7 @@ class Fetched:
     """The ids of the claims that are damaged or invalid. They are not stored."""
     withdrawn: int = 0
     """The number of stored claims that another copy of the office has rejected or erased."""
+    codes_sent: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +53,10 @@ class Imported:
     """Of all the list's claims. Empty in a preview."""
     already_paid: Sequence[bytes] = ()
     """The wristbands of the new claims whose balance has gone to another claim."""
+    claims: Sequence[Claim] = ()
+    """The list's new claims."""
+    updated: int = 0
+    """The known claims that get an email address, a BIC or other separators."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +87,19 @@ class Claims:
                 unreadable.append(claim_id)
         self.store.withdraw(withdrawn := self.page.find_erased(sorted(absent)))
         self.store.add(new, from_page=True)
-        return Fetched(count, len(new), unreadable, len(withdrawn))
+        return Fetched(count, len(new), unreadable, len(withdrawn), self.send_codes())
+
+    def send_codes(self) -> int:
+        """Send the printed codes if they have changed here, or the page has none. Return the number sent.
+
+        A copy of the office that merely lacks newer codes thus leaves the page's list alone.
+        """
+        total, unsent = self.store.count_printed_codes()
+        if self.page is None or not total or (not unsent and self.page.list_version(CODES) is not None):
+            return 0
+        self.page.send_list(CODES, self.store.printed_codes())
+        self.store.mark_printed_codes_sent()
+        return total
 
     def _is_valid(self, claim_id: bytes, sealed: bytes) -> bool:
         try:
@@ -90,19 +110,27 @@ class Claims:
     def add(self, claims: Iterable[Claim]) -> None:
         """Store imported claims."""
         key = self.store.key.public_key
-        sealed = ((claim.id, seal_claim(claim, key, secrets.token_bytes(_SEED_BYTES))) for claim in claims)
+        sealed = ((claim.id, seal_claim(claim, key, secrets.token_bytes(SEED_BYTES))) for claim in claims)
         self.store.add(sealed, from_page=False)
 
     def import_list(self, views: DeviceViews, data: bytes, note: Note, review: Callable[[Imported], bool]) -> Imported:
         """Store the new claims of a CSV file or workbook, all or none, if `review` agrees. Raises `LocalError`."""
-        listed = read_claims(data, WristbandIndex(views.cards.known_cards()), self.commitments, unix_ms(), note=note)
-        known = self.store.ids()
+        wristbands, payouts = WristbandIndex(views.cards.known_cards()), views.cards.payouts
+        stored = self.store.load()
+        known = {one.claim.id: one.claim for one in stored}
+
+        def was_accepted(claim: Claim) -> bool:
+            return claim.id in known or any(one.body.claim == claim.id for one in payouts.of(claim.wristband))
+
+        listed = read_claims(data, wristbands, self.commitments, unix_ms(), note=note, was_accepted=was_accepted)
         new = [claim for claim in listed if claim.id not in known]
+        merged = (_merge(views, known[claim.id], claim) for claim in listed if claim.id in known)
+        updated = [claim for claim in merged if claim != known[claim.id]]
         paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
-        if not review(preview := Imported(len(new), len(listed) - len(new), Counter(), list(paid))):
+        if not review(preview := Imported(len(new), len(listed) - len(new), Counter(), list(paid), new, len(updated))):
             return preview
-        self.add(new)
-        groups, payouts = by_wristband(self.store.load()), views.cards.payouts
+        self.add([*new, *updated])
+        groups = by_wristband([*stored, *map(StoredClaim, new)])
         statuses = (classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
         return replace(preview, statuses=Counter(statuses))
 
@@ -180,6 +208,13 @@ class Claims:
         return len(ids)
 
 
+def _merge(views: DeviceViews, stored: Claim, listed: Claim) -> Claim:
+    """Take what a row adds to its claim. The bank details must not change while a released file has them."""
+    payouts = views.cards.payouts.of(stored.wristband)
+    is_in_file = any(one.body.claim == stored.id and one.state in _IN_A_FILE for one in payouts)
+    return replace(stored, payee=stored.payee if is_in_file else listed.payee, email=listed.email or stored.email)
+
+
 def _was_paid_for_another(views: DeviceViews, claim: Claim) -> bool:
     payouts = views.cards.payouts.of(claim.wristband)
     paid = {payout.body.claim for payout in payouts if payout.state is PayoutState.RELEASED}
@@ -207,6 +242,22 @@ def open_claims(venue: Path, page_address: str | None = None, *, use_page: bool 
 def open_with_views(venue: Path, page: str | None = None, *, use_page: bool) -> Iterator[tuple[Claims, DeviceViews]]:
     with open_claims(venue, page, use_page=use_page) as claims, open_holdings(venue / MANAGER_DIRECTORY) as holdings:
         yield claims, holdings.views
+
+
+def update_payer(venue: Path, typed: Mapping[str, str]) -> Payer | None:
+    """Change these fields of the account to pay from, if any, and return it. Raises `LocalError`."""
+    with open_claims(venue) as claims:
+        current = next(iter(claims.store.payers()), None)
+        if not typed:
+            return current
+        if (payer := make_payer((asdict(current) if current else {}) | dict(typed))) != current:
+            claims.store.set_payer(payer)
+        return payer
+
+
+def list_contacts(venue: Path) -> tuple[list[Contact], Currency]:
+    with open_claims(venue) as claims, open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        return list(find_contacts(holdings, claims.store.load())), event_config(holdings.views).currency
 
 
 def fetch_claims(venue: Path, page_address: str | None = None) -> Fetched:

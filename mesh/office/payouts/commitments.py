@@ -6,9 +6,9 @@ import hmac
 from typing import Final
 
 from mesh.core.codec import Value, encode
-from mesh.office.payouts.bank_files import Debtor
 from mesh.office.payouts.claim import CLAIM_ID_BYTES, Claim
 from mesh.office.payouts.payee import Payee
+from mesh.office.payouts.payer import Payer
 
 _KEY_DOMAIN: Final = b"tapmesh/payout-key/1"
 
@@ -22,8 +22,8 @@ class Commitments:
     def payee(self, run: bytes, claim: Claim) -> bytes:
         return self._hash("payee", run, claim.id, claim.wristband, _details(claim.payee))
 
-    def debtor(self, run: bytes, debtor: Debtor) -> bytes:
-        return self._hash("debtor", run, debtor.name, debtor.iban, debtor.bic)
+    def payer(self, run: bytes, payer: Payer) -> bytes:
+        return self._hash("debtor", run, payer.name, payer.iban, payer.bic)
 
     def imported_claim_id(self, wristband: bytes, payee: Payee | None, attempt: int) -> bytes:
         return self._hash("claim", wristband, _details(payee), attempt)[:CLAIM_ID_BYTES]
@@ -33,4 +33,7 @@ class Commitments:
 
 
 def _details(payee: Payee | None) -> Value:
-    return None if payee is None else [payee.name, payee.account, payee.bic, payee.address]
+    if payee is None:
+        return None
+    payee = payee.canonical()
+    return [payee.name, payee.account, payee.bic, payee.address]

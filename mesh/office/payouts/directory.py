@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import secrets
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -18,24 +18,36 @@ from mesh.core.kinds import Role
 from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.office.manager import append_entries, as_manager, manager_holdings
+from mesh.office.payouts.claim_store import ClaimStore
 from mesh.office.payouts.claims import Fetched, open_claims
 from mesh.office.payouts.earlier_runs import check_earlier_runs, recovery_logs
 from mesh.office.payouts.guest_page import page_errors
+from mesh.office.payouts.page_holds import encode_holds
+from mesh.office.payouts.payer import complete_payers
 from mesh.office.payouts.planning import Plan, assume_posted, plan_run
-from mesh.office.payouts.procedure import Entries, Export, Heads, export_run, sign_run
-from mesh.office.payouts.release import Exporter, ExportOptions
-from mesh.office.payouts.runs import Run
+from mesh.office.payouts.procedure import Entries, Export, Heads, export_runs, sign_runs
+from mesh.office.payouts.release import Exporter, ExportOptions, is_cancelled
+from mesh.office.payouts.run_limits import RunLimits, apply_limits
+from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_run
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, open_authority
 from mesh.shell.identity.restore_detection import birth_time, was_copied
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.files import create_file, write_new_file
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
+from mesh.views.wristbands.payouts import PayoutState
 
 
 class LedgerOrigin(NamedTuple):
     epoch: bytes | None = None
     is_original: bool = False
+
+
+class Exported(NamedTuple):
+    runs: Sequence[tuple[Export, list[Path]]]
+    """Each with its bank files."""
+    entries: Path | None
+    """The file from which a restored office loads these runs and all earlier ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,16 +60,20 @@ class DirectoryOffice:
     ledger_origin: Callable[[], LedgerOrigin] = LedgerOrigin
     """Describes the ledger that gave the latest heads."""
 
-    def create_run(
+    def create_runs(
         self,
         review: Callable[[Plan], bool],
+        limits: RunLimits,
         page: str | None = None,
         *,
         use_page: bool,
         allow_missing_taps: bool,
         on_fetched: Callable[[Fetched], None] = lambda _: None,
-    ) -> tuple[Plan, bytes | None]:
-        """Fetch new claims, plan a run, and sign it if `review` agrees. Return the plan, and the id of a signed run."""
+    ) -> tuple[Plan, list[bytes]]:
+        """Fetch new claims, make a plan, and sign it if `review` agrees. Return it with the ids of the signed runs.
+
+        Once runs can be signed, the guest page is told what the plan holds back, even if it is only a preview.
+        """
         with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
             if claims.page is not None:
                 on_fetched(claims.fetch())
@@ -66,25 +82,57 @@ class DirectoryOffice:
                 posted = assume_posted(holdings, {one.claim.wristband for one in stored}) if allow_missing_taps else []
                 plan = plan_run(holdings, stored, allow_missing_taps=allow_missing_taps)
             del holdings  # Signing loads the views again.
-        if not (review(plan) and plan.payments):
-            return plan, None
+            if claims.page is not None and not plan.obstacles:
+                claims.page.send_holds(encode_holds(plan.held, stored))
+        plan = apply_limits(plan, limits)
+        if not (review(plan) and plan.runs):
+            return plan, []
         open_authority(self.venue / AUTHORITY_DIRECTORY).require_up_to_date()
         self.append(posted)
-        sign_run(self, plan, claims.commitments, run_id := secrets.token_bytes(ID_BYTES))
-        return plan, run_id
+        sign_runs(self, plan, claims.commitments, run_ids := [secrets.token_bytes(ID_BYTES) for _ in plan.runs])
+        return plan, run_ids
 
     def export(
-        self, name: str | None, options: ExportOptions, directory: Path, page: str | None = None, *, use_page: bool
-    ) -> tuple[Export, list[Path]]:
-        """Fetch new claims, release a run, and write its files. Call :func:`prepare_directory` first."""
+        self, names: Sequence[str] | None, options: ExportOptions, directory: Path, page: str | None, *, use_page: bool
+    ) -> Exported:
+        """Fetch new claims, release runs, and write their files. Call :func:`prepare_directory` first.
+
+        Without `names`, the choice is that of `select_run`. None stands for all runs that await their files.
+        """
         with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("No file was written"):
             claims.fetch()
-            exporter = Exporter(claims.store.load(), claims.commitments, options)
-        result = export_run(self, name, exporter, partial(self._check_after_restore, stated=options.earlier_runs))
-        if (path := entries_file(directory, result)) and not path.exists():
-            with self.holdings() as holdings:
-                _write_entries(holdings, path)
-        return result, _write_bank_files(directory, result)
+            payers = complete_payers(options.payers, claims.store.payers())
+            exporter = Exporter(claims.store.load(), claims.commitments, replace(options, payers=payers))
+            exports = export_runs(self, partial(self._select, names, options.earlier_runs, claims.store), exporter)
+            released = [export.run for export in exports if export.files is not None]
+            entries = directory / f"payouts-{released[-1].name}.entries" if released else None
+            if entries is not None and not entries.exists():
+                with self.holdings() as holdings:
+                    _write_entries(holdings, entries)
+            files = [(export, _write_bank_files(directory, export)) for export in exports]
+            claims.store.finish_exports(export.run.id for export in exports)
+        return Exported(files, entries)
+
+    def _select(
+        self, names: Sequence[str] | None, earlier_runs: str | None, store: ClaimStore, views: DeviceViews
+    ) -> list[Run]:
+        runs = find_runs(views)
+        if names is not None:
+            named = [select_run(runs, name) for name in names] or [select_run(runs, None)]
+            runs = list({run.id: run for run in named}.values())
+        else:
+            begun = store.unfinished_exports()
+            runs = [
+                run
+                for run in runs
+                if (run.id in begun and not is_cancelled(run))
+                or (run.in_state(PayoutState.PENDING) and not run.releases)
+            ]
+        if not runs:
+            raise PayoutRefused("no signed run awaits its export. To get a run's files again, name that run")
+        self._check_after_restore(views, min(runs, key=lambda run: bool(run.releases)), earlier_runs)
+        store.begin_exports(run.id for run in runs if not run.releases)
+        return runs
 
     def _check_after_restore(self, views: DeviceViews, run: Run, stated: str | None) -> None:
         """Ask for the earlier runs, once for each copy of the office and epoch of the ledger.
@@ -117,11 +165,6 @@ def prepare_directory(directory: Path) -> None:
         raise LocalError(f"{directory} cannot be created: {error.strerror}. Nothing was changed") from error
     if not os.access(directory, os.W_OK | os.X_OK):
         raise LocalError(f"{directory} is not writable. Nothing was changed")
-
-
-def entries_file(directory: Path, export: Export) -> Path | None:
-    """Return the file from which a restored office loads this run and all earlier ones."""
-    return None if export.files is None else directory / f"payouts-{export.run.name}.entries"
 
 
 def _write_entries(holdings: Holdings, path: Path) -> None:

@@ -6,30 +6,44 @@ The claim key and the bearer token are derived from the root key, so a restored 
 from __future__ import annotations
 
 import base64
+import hashlib
 import hmac
 import json
-from collections.abc import Iterable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from itertools import islice
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from mesh.core.access_code import parse_page_address
-from mesh.limits import CLAIMS_PER_REQUEST_MAX, SEALED_CLAIM_BYTES_MAX
+from mesh.core.access_code import derive_access_key, parse_page_address
+from mesh.limits import CLAIMS_PER_REQUEST_MAX, GUEST_REQUEST_BYTES_MAX, SEALED_CLAIM_BYTES_MAX
 from mesh.messages import message_of
 from mesh.office.payouts.claim import ClaimKey
-from mesh.remedies import Refusal, WriteGuestPageSettings, option
-from mesh.shell.identity.authority import Authority
+from mesh.remedies import Publish, Refusal, WriteGuestPageSettings, option
+from mesh.shell.devices.sealed_keys import load_wristband_mac_key
+from mesh.shell.identity.authority import MANAGER_DIRECTORY, Authority
+from mesh.shell.identity.keys import load_identity
+from mesh.views.config.document import VenueConfig
+from mesh.views.device_views import DeviceViews
 
 TOKEN_DOMAIN: Final = b"tapmesh/guest-page-token/1"
+CODES: Final = "codes"
+HOLDS: Final = "holds"
+"""The names of the lists that the office keeps on the page."""
 _TIMEOUT_S: Final = 60
+_LIST_FIELDS_BYTES: Final = 256
 _RESPONSE_BYTES_MAX: Final = 2 * CLAIMS_PER_REQUEST_MAX * SEALED_CLAIM_BYTES_MAX
 
 
 class GuestPageError(Refusal):
     """The guest page is unreachable, refused the office, or sent an invalid response."""
+
+
+class UnknownRoute(GuestPageError):
+    """The page is of an earlier version, or the address is wrong."""
 
 
 @contextmanager
@@ -44,6 +58,17 @@ def page_errors(consequence: str) -> Iterator[None]:
 
 def claim_key(authority: Authority) -> ClaimKey:
     return ClaimKey(authority.key.private_bytes_raw())
+
+
+def load_access_key(venue: Path, views: DeviceViews, config: VenueConfig) -> bytes:
+    """Return the key of the event's access codes, or raise `LocalError` if it has none."""
+    if not config.has_access_codes:
+        problem = f"{config.name} was created by a version without a sealed wristband key, so it has no access codes"
+        where = option("'tapmesh payouts --help'", "the Payouts page")
+        raise Refusal(problem, ". Collect the guests' claims in a spreadsheet instead: see ", where)
+    if (mac_key := load_wristband_mac_key(load_identity(venue / MANAGER_DIRECTORY), views, config)) is None:
+        raise Refusal("this office has not received the wristband key: ", Publish(), " first")
+    return derive_access_key(mac_key)
 
 
 def office_token(authority: Authority) -> str:
@@ -94,6 +119,36 @@ class GuestPageClient:
                     raise self._invalid_response()
         return erased
 
+    def send_holds(self, holds: Mapping[bytes, bytes]) -> None:
+        with suppress(UnknownRoute):  # A page of an earlier version shows what it can tell from the ledger.
+            self.send_list(HOLDS, holds)
+
+    def list_version(self, name: str) -> str | None:
+        """Return the version of one of the page's lists, or None if it has never received that list whole."""
+        return self._send_part(name, "", [], is_last=False)
+
+    def send_list(self, name: str, rows: Mapping[bytes, bytes]) -> None:
+        """Replace one of the page's lists. If this is interrupted, the page has both old and new rows."""
+        texts = [f"{key.hex()}:{value.hex()}" for key, value in sorted(rows.items())]
+        version = hashlib.sha256(",".join(texts).encode()).hexdigest()[:32]
+        if self.list_version(name) == version:
+            return
+        part, size = list[str](), 0
+        for text in texts:
+            if (size := size + len(text) + len('"", ')) > GUEST_REQUEST_BYTES_MAX - _LIST_FIELDS_BYTES:
+                self._send_part(name, version, part, is_last=False)
+                part, size = [], len(text) + len('"", ')
+            part.append(text)
+        self._send_part(name, version, part, is_last=True)
+
+    def _send_part(self, name: str, version: str, rows: list[str], *, is_last: bool) -> str | None:
+        body = json.dumps({"name": name, "version": version, "rows": rows, "is_last": is_last})
+        match self._request("POST", "office/list", body):
+            case {"version": str() | None as stored}:
+                return stored
+            case _:
+                raise self._invalid_response()
+
     def _parse_claim(self, item: object) -> tuple[bytes, bytes]:
         match item:
             case {"id": str(claim_id), "sealed": str(sealed)}:
@@ -125,9 +180,9 @@ class GuestPageClient:
                 WriteGuestPageSettings().phrase(" by '{}'", ""),
             )
         if status != HTTPStatus.OK:
-            raise GuestPageError(
+            raise (UnknownRoute if status == HTTPStatus.NOT_FOUND else GuestPageError)(
                 f"the guest page at {self._address} answered with HTTP status {status}. Check the address, and that "
-                "'tapmesh guest-page run' is running behind the proxy, then try again"
+                "'tapmesh guest-page run' is up to date and running behind the proxy, then try again"
             )
         try:
             return json.loads(data)

@@ -1,4 +1,4 @@
-"""The account to which a balance is paid, and the checks on what a guest typed or a spreadsheet contains."""
+"""The account to which a balance is paid. The guest page, the import and payout runs share these checks."""
 
 from __future__ import annotations
 
@@ -11,19 +11,29 @@ from stdnum import bic as stdnum_bic
 from stdnum import iban as stdnum_iban
 
 from mesh.errors import LocalError
-from mesh.limits import PAYEE_ADDRESS_CHARS_MAX, PAYEE_NAME_CHARS_MAX
+from mesh.limits import EMAIL_BYTES_MAX, PAYEE_ACCOUNT_CHARS_MAX, PAYEE_ADDRESS_CHARS_MAX, PAYEE_NAME_CHARS_MAX
+from mesh.office.payouts.sepa_text import has_sepa_spelling
 
-SEPA_COUNTRIES: Final = frozenset(
-    """
-    AT BE BG CY CZ DE DK EE ES FI FR GR HR HU IE IT LT LU LV MT NL PL PT RO SE SI SK IS LI NO
-    AD AL CH GB GI MC MD ME MK RS SM VA
-    """.split()
+EEA_COUNTRIES: Final = frozenset(
+    "AT BE BG CY CZ DE DK EE ES FI FR GR HR HU IE IT LT LU LV MT NL PL PT RO SE SI SK IS LI NO".split()
 )
-"""IBAN country codes in the Single Euro Payments Area: the European Economic Area, then the other members."""
+SEPA_COUNTRIES: Final = EEA_COUNTRIES | frozenset("AD AL CH GB GI MC MD ME MK RS SM VA".split())
+"""IBAN country codes in the Single Euro Payments Area."""
 _IBAN_START: Final = re.compile("[A-Z]{2}[0-9]{2}")
 _ACCOUNT_NUMBER: Final = re.compile("[A-Z0-9]{4,34}")
+_ACCOUNT_GROUPS: Final = re.compile(r"[A-Z0-9]+(?:(?:, |[-./:# ]+)[A-Z0-9]+)*")
+_NOT_AN_ACCOUNT: Final = re.compile(
+    r"""[0-9]+([.,][0-9]+)?E[-+]?[0-9]{1,2}    # a number that a spreadsheet has shortened
+    | [0-9]+\.[0-9]{1,2}                       # an amount
+    | (19|20)[0-9]{2}-[01][0-9]-[0-3][0-9].* | [0-3]?[0-9][./][0-3]?[0-9][./](19|20)[0-9]{2}\b.*    # a date
+    | .*XXX.*                                  # a masked number
+    | [^1-9]* | ([^0-9]*[0-9]){,3}[^0-9]*      # only zeros, or fewer than four digits
+    """,
+    re.VERBOSE,
+)
+_EMAIL: Final = re.compile(r"[^\s@,;<>]+@[^\s@,;<>.]+(?:\.[^\s@,;<>.]+)+")
 
-PayeeField: TypeAlias = Literal["name", "account", "bic", "address"]
+PayeeField: TypeAlias = Literal["name", "account", "bic", "address", "email"]
 
 
 class BadPayee(LocalError):
@@ -40,33 +50,52 @@ class Payee:
 
     name: str = field(repr=False)
     account: str = field(repr=False)
-    """An IBAN or, outside SEPA, a national account number. Upper case, without spaces."""
+    """In upper case: an IBAN without spaces or, outside SEPA, a national account number with its separators."""
     bic: str = field(default="", repr=False)
+    """Optional within SEPA."""
     address: str = field(default="", repr=False)
-    """The holder's postal address. Only accounts outside SEPA have a BIC and an address."""
+    """The holder's postal address. Only accounts outside SEPA have one."""
 
     @property
     def is_sepa(self) -> bool:
-        return not self.bic
+        return not self.address
 
     @property
     def country(self) -> str:
         """The bank's ISO 3166 country code."""
         return self.account[:2] if self.is_sepa else self.bic[4:6]
 
+    def canonical(self) -> Payee:
+        """Return only what identifies the payee: no separators, and no BIC beside a SEPA IBAN."""
+        if self.is_sepa:
+            return Payee(self.name, self.account)
+        return Payee(self.name, _compact(self.account), self.bic, self.address)
+
 
 def make_payee(name: str, account: str, bic: str = "", address: str = "") -> Payee:
-    """Normalise and check bank details, or raise :class:`BadPayee`. A SEPA account's BIC and address are dropped."""
-    name, account, bic = _one_line(name), _compact(account).removeprefix("IBAN"), _compact(bic)
+    """Return a payee whom a bank can pay, or raise :class:`BadPayee`."""
+    payee = parse_payee(name, account, bic, address)
+    if fault := find_fault(payee):
+        raise fault
+    return payee
+
+
+def parse_payee(name: str, account: str, bic: str = "", address: str = "") -> Payee:
+    """Normalise bank details, or raise :class:`BadPayee`. Stored claims must pass, so new rules go in `find_fault`."""
+    name, number, bic = _one_line(name), _compact(account).removeprefix("IBAN"), _compact(bic)
+    has_bic = bic.isascii() and stdnum_bic.is_valid(bic)
     if not any(map(str.isalpha, name)) or len(name) > PAYEE_NAME_CHARS_MAX:
         raise BadPayee("name", f"the account holder's name is required, in at most {PAYEE_NAME_CHARS_MAX} characters")
-    if not bic or bic[4:6] in SEPA_COUNTRIES or _IBAN_START.match(account):
-        account = parse_iban(account)
-        if account[:2] in SEPA_COUNTRIES:
-            return Payee(name, account)
-    elif not _ACCOUNT_NUMBER.fullmatch(account):
+    if not bic or bic[4:6] in SEPA_COUNTRIES or _IBAN_START.match(number):
+        number = parse_iban(number)
+        if number[:2] in SEPA_COUNTRIES:
+            return Payee(name, number, bic if has_bic else "")
+    elif _ACCOUNT_NUMBER.fullmatch(number):
+        number = _one_line(unicodedata.normalize("NFKC", account)).upper().removeprefix("IBAN").lstrip("'#: ")
+        number = re.sub("[\u2010-\u2015\u2212]", "-", number)
+    else:
         raise BadPayee("account", "the account number must have 4 to 34 letters or digits")
-    if not bic.isascii() or not stdnum_bic.is_valid(bic):
+    if not has_bic:
         raise BadPayee("bic", "an account outside SEPA needs its bank's BIC, which has 8 or 11 characters")
     address = _one_line(address)
     if not 0 < len(address) <= PAYEE_ADDRESS_CHARS_MAX:
@@ -74,7 +103,22 @@ def make_payee(name: str, account: str, bic: str = "", address: str = "") -> Pay
             "address",
             f"an account outside SEPA needs its holder's address, in at most {PAYEE_ADDRESS_CHARS_MAX} characters",
         )
-    return Payee(name, account, bic, address)
+    return Payee(name, number, bic, address)
+
+
+def find_fault(payee: Payee) -> BadPayee | None:
+    """Return the reason why no bank could pay this payee, if there is one."""
+    if payee.is_sepa:
+        if has_sepa_spelling(payee.name):
+            return None
+        return BadPayee("name", "the account holder's name must be in Latin letters, as the bank spells it")
+    account = payee.account
+    is_well_formed = len(account) <= PAYEE_ACCOUNT_CHARS_MAX and _ACCOUNT_GROUPS.fullmatch(account)
+    if _IBAN_START.match(account) or (is_well_formed and not _NOT_AN_ACCOUNT.fullmatch(account)):
+        return None
+    return BadPayee(
+        "account", "this is not an account number. If a spreadsheet has changed it, enter it again in a column of text"
+    )
 
 
 def parse_iban(text: str) -> str:
@@ -90,8 +134,18 @@ def parse_iban(text: str) -> str:
     return iban
 
 
+def parse_email(text: str) -> str:
+    """Return an email address, which may be empty, or raise :class:`BadPayee`."""
+    email = _one_line(text)
+    if email and (len(email.encode()) > EMAIL_BYTES_MAX or not _EMAIL.fullmatch(email)):
+        raise BadPayee("email", "the email address is not valid")
+    return email
+
+
 def format_iban(account: str) -> str:
-    """Group an account's characters in fours."""
+    """Group an IBAN's characters in fours. Any other account number keeps its own separators."""
+    if not _IBAN_START.match(account):
+        return account
     return " ".join(account[start : start + 4] for start in range(0, len(account), 4))
 
 
@@ -101,5 +155,6 @@ def _compact(text: str) -> str:
 
 def _one_line(text: str) -> str:
     """Collapse white space, and drop invisible characters such as those that change the writing direction."""
-    visible = "".join(char for char in text if char.isprintable() or char.isspace())
-    return " ".join(unicodedata.normalize("NFC", visible).split())
+    if not text.isprintable():
+        text = "".join(char for char in text if char.isprintable() or char.isspace())
+    return " ".join(unicodedata.normalize("NFC", text).split())

@@ -17,9 +17,9 @@ from mesh.entries.bank_payout import PayoutMethod
 from mesh.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
 from mesh.office.payouts.bank_files import SEPA_CURRENCY
 from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.payee import find_fault
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
-from mesh.office.payouts.sepa_text import has_sepa_spelling
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
 from mesh.views.adjusting import Doubt, TapSearch
@@ -48,6 +48,8 @@ class ClaimHold(StrEnum):
     UNFINISHED_TOP_UP = "unfinished_top_up"
     EXPIRED = "expired"
     NAME_NOT_LATIN = "name_not_latin"
+    INVALID_ACCOUNT = "invalid_account"
+    ABOVE_LIMIT = "above_limit"
     WITHDRAWN = "claim_ended"
     """Only for a signed payout."""
 
@@ -63,6 +65,8 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.UNFINISHED_TOP_UP: "a top-up was interrupted, and the guest may be owed this amount too",
     ClaimHold.EXPIRED: "this amount expired before it was claimed",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
+    ClaimHold.INVALID_ACCOUNT: "the account number is not valid",
+    ClaimHold.ABOVE_LIMIT: "the balance alone is above the limit for a run",
     ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
 }
 
@@ -84,16 +88,23 @@ class HeldBack:
 @dataclass(frozen=True, slots=True)
 class Plan:
     currency: Currency
-    payments: Sequence[Payment]
+    runs: Sequence[Sequence[Payment]]
+    """The payments of each run. None is empty."""
     held: Sequence[HeldBack]
     nothing_due: int
     """The number of claimed wristbands that are empty or already paid out."""
     obstacles: Sequence[str]
     """Why the run cannot be signed yet, each with its remedy."""
+    deferred: Sequence[Payment] = ()
+    """What a limit leaves for the next run."""
+
+    @property
+    def payments(self) -> list[Payment]:
+        return [payment for run in self.runs for payment in run]
 
 
 def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing_taps: bool = False) -> Plan:
-    """Decide what a run would pay now. There is at most one payment per wristband."""
+    """Decide what a run without limits would pay now. There is at most one payment per wristband."""
     views, read_entry = holdings.views, entry_reader(holdings)
     currency, known = event_config(views).currency, views.cards.known_cards()
     payments, held, nothing_due = list[Payment](), list[HeldBack](), 0
@@ -117,7 +128,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             ClaimHold.COMPETING: statuses[claim.id] is ClaimStatus.COMPETING,
             ClaimHold.UNKNOWN_WRISTBAND: wristband not in known,
             ClaimHold.REPLACED_WRISTBAND: payable.is_replaced and not (payable.amount_minor and is_vouched_for),
-            ClaimHold.NAME_NOT_LATIN: method is PayoutMethod.TRANSFER and not _has_latin_name(claim),
+            **dict.fromkeys(payee_holds(claim), True),
         }
         reasons = tuple(reason for reason, is_true in applies.items() if is_true)
         account = views.cards.account(wristband)
@@ -134,7 +145,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
         elif not any(further.values()):
             nothing_due += 1
         held += [HeldBack(wristband, minor, (reason,)) for reason, minor in further.items() if minor]
-    return Plan(currency, payments, held, nothing_due, list(run_obstacles(holdings)))
+    return Plan(currency, [payments] if payments else [], held, nothing_due, list(run_obstacles(holdings)))
 
 
 def _estimated(holdings: Holdings, cards: Iterable[bytes]) -> set[bytes]:
@@ -165,8 +176,11 @@ def payout_method(claim: Claim, currency: Currency) -> PayoutMethod:
     return PayoutMethod.TRANSFER if is_sepa else PayoutMethod.OTHER_TRANSFER
 
 
-def _has_latin_name(claim: Claim) -> bool:
-    return claim.payee is not None and has_sepa_spelling(claim.payee.name)
+def payee_holds(claim: Claim) -> tuple[ClaimHold, ...]:
+    """The form and the import refuse such details, but an earlier version may have stored them."""
+    if claim.payee is None or (fault := find_fault(claim.payee)) is None:
+        return ()
+    return (ClaimHold.NAME_NOT_LATIN if fault.field == "name" else ClaimHold.INVALID_ACCOUNT,)
 
 
 def event_config(views: DeviceViews) -> VenueConfig:

@@ -7,6 +7,7 @@ office of the later one thus sees the earlier one, and refuses (docs/spec/payout
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
@@ -15,12 +16,12 @@ from typing import Final, Protocol, TypeAlias
 from mesh.core.currency import Currency
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind
-from mesh.entries.bank_payout import PayoutRelease, PayoutReversal, ReversalReason
+from mesh.entries.bank_payout import PayoutMethod, PayoutRelease, PayoutReversal, ReversalReason
 from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.planning import HeldBack, Plan, entry_reader, event_config, signing_obstacle
-from mesh.office.payouts.release import BankFiles, Exporter, withdrawal_command
-from mesh.office.payouts.runs import PayoutRefused, Run, select_by_id, select_run
+from mesh.office.payouts.release import BankFiles, Exporter
+from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id, select_run
 from mesh.remedies import CancelRun, SignRun, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
@@ -29,10 +30,11 @@ from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""
 Entries: TypeAlias = Sequence[tuple[Kind, bytes]]
-_Check: TypeAlias = Callable[[DeviceViews, Run], None]
+_Select: TypeAlias = Callable[[DeviceViews], Sequence[Run]]
 _Review: TypeAlias = Callable[["Reversal"], None]
 
 _STALLED_SYNCS_MAX: Final = 4
+_DONATION: Final = PayoutMethod.DONATION
 
 
 class Office(Protocol):
@@ -68,6 +70,8 @@ class Reversal:
     payouts: Sequence[SignedPayout]
     """As they were before they were cancelled or returned."""
     currency: Currency
+    whole_runs: Sequence[bytes] = ()
+    """The runs of which every transfer is said to have come back. That suggests the wrong list, or a rejected file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,48 +82,61 @@ class _Draft:
     is_release: bool
 
 
-def sign_run(office: Office, plan: Plan, commitments: Commitments, run_id: bytes) -> None:
-    """Sign one payout per payment. `run_id` must be 16 fresh random bytes. An interruption leaves a smaller run."""
+def sign_runs(office: Office, plan: Plan, commitments: Commitments, run_ids: Sequence[bytes]) -> None:
+    """Sign one payout per payment. Each run needs 16 fresh random bytes. An interruption leaves fewer payouts."""
     if plan.obstacles:
         raise PayoutRefused("nothing was signed, because ", join(". Also, ", plan.obstacles))
     payouts = (
         one.payable.draft(run_id, one.claim.id, one.method, commitments.payee(run_id, one.claim))
-        for one in plan.payments
+        for run_id, payments in zip(run_ids, plan.runs, strict=True)
+        for one in payments
     )
     office.append([(Kind.BANK_PAYOUT, payout.encode()) for payout in payouts])
 
 
-def export_run(office: Office, name: str | None, exporter: Exporter, check: _Check = lambda views, run: None) -> Export:
-    """Release a run if necessary, and return its files. Raises `LocalError` unless they are safe to submit.
+def export_runs(office: Office, select: _Select, exporter: Exporter) -> list[Export]:
+    """Release runs if necessary, and return their files. Raises `LocalError` unless all are safe to submit.
 
-    `check` may refuse once the office has caught up, before anything is signed.
+    `select` is called once the office has caught up, before anything is signed. It may refuse.
     """
-    draft = _draft_export(office, name, exporter, check)
-    if isinstance(draft, Export):
-        return draft
-    office.append(draft.entries)
-    office.sync()
+    drafts = _draft_exports(office, select, exporter)
+    if entries := [entry for draft in drafts if isinstance(draft, _Draft) for entry in draft.entries]:
+        office.append(entries)
+        office.sync()
+        with _caught_up(office) as holdings:
+            _require_signer(holdings)
+            runs = {run.id: run for run in find_runs(holdings.views)}
+            drafts = [
+                _finish_export(holdings.views, runs[one.run_id], one, exporter) if isinstance(one, _Draft) else one
+                for one in drafts
+            ]
+    return [export for export in drafts if isinstance(export, Export)]
+
+
+def _draft_exports(office: Office, select: _Select, exporter: Exporter) -> list[_Draft | Export]:
     with _caught_up(office) as holdings:
-        run = _select(holdings, draft.run_id.hex())
-        files = exporter.files(holdings.views, run) if draft.is_release else None
-        return Export(run, event_config(holdings.views).currency, files, draft.left_out, is_repeat=False)
+        _require_signer(holdings)
+        return [_draft_export(holdings, run, exporter) for run in select(holdings.views)]
 
 
-def _draft_export(office: Office, name: str | None, exporter: Exporter, check: _Check) -> _Draft | Export:
+def _draft_export(holdings: Holdings, run: Run, exporter: Exporter) -> _Draft | Export:
     """Return what must be signed first, or the export if the run is already released."""
-    with _caught_up(office) as holdings:
-        views, run = holdings.views, _select(holdings, name)
-        check(views, run)
-        if run.releases:
-            if missing := exporter.draft_missing_parts(views, run):
-                return _Draft(run.id, _releases(missing), (), is_release=True)
-            return Export(run, event_config(views).currency, exporter.files(views, run), (), is_repeat=True)
-        _require_pending(run)
-        payable, left_out = exporter.review(holdings, run)
-        releases = exporter.draft_release(views, run, payable) if payable else []
+    views = holdings.views
+    if run.releases:
+        if missing := exporter.draft_missing_parts(views, run):
+            return _Draft(run.id, _releases(missing), (), is_release=True)
+        return Export(run, event_config(views).currency, exporter.files(views, run), (), is_repeat=True)
+    _require_pending(run)
+    payable, left_out = exporter.review(holdings, run)
+    releases = exporter.draft_release(views, run, payable) if payable else []
     # Cancel first, so that an interrupted release leaves exactly its own payouts to be released.
     entries = [*_reversals(left_out, ReversalReason.CANCELLED), *_releases(releases)]
     return _Draft(run.id, entries, list(left_out.values()), is_release=bool(releases))
+
+
+def _finish_export(views: DeviceViews, run: Run, draft: _Draft, exporter: Exporter) -> Export:
+    files = exporter.files(views, run) if draft.is_release else None
+    return Export(run, event_config(views).currency, files, draft.left_out, is_repeat=False)
 
 
 def _require_pending(run: Run) -> None:
@@ -131,28 +148,34 @@ def _require_pending(run: Run) -> None:
     raise PayoutRefused(f"run {run.name} was cancelled. Sign a new one", SignRun().phrase(" with '{}'", ""))
 
 
-def cancel_run(office: Office, name: str, review: _Review = lambda _: None, *, not_submitted: bool = False) -> Reversal:
+def cancel_run(
+    office: Office, name: str, review: _Review = lambda _: None, *, not_submitted: bool = False, file: str | None = None
+) -> Reversal:
     """Cancel a run's unreleased payouts. The claims stay in force.
 
     With `not_submitted`, the organiser states that the bank will never execute the run's files, so released payouts
-    are cancelled too.
+    are cancelled too. `file` restricts this to one of the files, by its suffix.
     """
     with office.holdings() as holdings:
         run, currency = _select(holdings, name), event_config(holdings.views).currency
-    unreversed = [payout for payout in run.payouts if not payout.is_reversed]
+    if not (payouts := run.payouts if file is None else run.in_file(file)):
+        raise PayoutRefused(f"no {str(file).upper()} file of run {run.name} was exported. Nothing was changed")
+    unreversed = [payout for payout in payouts if not payout.is_reversed]
     unreleased = [payout for payout in unreversed if not payout.was_released]
     released = [payout for payout in unreversed if payout.was_released]
     if released and not not_submitted and not unreleased:
         raise PayoutRefused(
             f"run {run.name} was exported, so the bank may have paid it. If the bank rejected the files or never got "
             "them, destroy all copies and ",
-            option("add --not-submitted", f"run '{withdrawal_command(run.id)}'"),
+            option("add --not-submitted", "use 'Cancel a rejected file'"),
             ". Nothing was changed",
         )
-    if not_submitted and run.in_state(PayoutState.RETURNED):
+    if not_submitted and any(payout.state is PayoutState.RETURNED for payout in payouts):
         raise PayoutRefused(
-            f"a transfer of run {run.name} was returned, so the bank has executed the run. Record each unpaid transfer "
-            "with 'tapmesh payouts returned'. Nothing was changed"
+            f"a transfer of run {run.name} was returned, so the bank has executed the run. If it rejected the run's "
+            "other file, cancel only that",
+            option(", with --file"),
+            ". Otherwise record each unpaid transfer as returned. Nothing was changed",
         )
     withdrawn = released if not_submitted else []
     review(reversal := Reversal(unreleased + withdrawn, currency))
@@ -176,8 +199,10 @@ def confirm_run(office: Office, name: str) -> Run:
     return run
 
 
-def record_returns(office: Office, payment_ids: Iterable[str], review: _Review = lambda _: None) -> Reversal:
-    """Restore the balances of returned transfers, if all ids are valid."""
+def record_returns(
+    office: Office, payment_ids: Iterable[str], review: Callable[[Reversal], bool] = lambda _: True
+) -> Reversal:
+    """Restore the balances of returned transfers, if all ids are valid and `review` agrees."""
     with office.holdings() as holdings:
         _require_signer(holdings)
         known = {payout.id: payout for payout in holdings.views.cards.payouts.all()}
@@ -190,14 +215,17 @@ def record_returns(office: Office, payment_ids: Iterable[str], review: _Review =
                 f"payment {payout.id.hex()} was cancelled or has not been exported, so the bank cannot have returned "
                 "it. Nothing was changed"
             )
-    review(reversal := Reversal(payouts, currency))
-    office.append(_reversals((payout for payout in payouts if not payout.is_reversed), ReversalReason.RETURNED))
+    listed = Counter(payout.body.run for payout in payouts)
+    sizes = Counter(one.body.run for one in known.values() if one.was_released and one.body.method is not _DONATION)
+    whole_runs = [run_id for run_id, count in listed.items() if count == sizes[run_id] > 1]
+    if review(reversal := Reversal(payouts, currency, whole_runs)):
+        office.append(_reversals((payout for payout in payouts if not payout.is_reversed), ReversalReason.RETURNED))
     return reversal
 
 
 def _select(holdings: Holdings, name: str | None) -> Run:
     _require_signer(holdings)
-    return select_run(holdings.views, name)
+    return select_run(find_runs(holdings.views), name)
 
 
 def _require_signer(holdings: Holdings) -> None:

@@ -4,29 +4,34 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.entries.bank_payout import TERMS_BYTES_MAX, PayoutMethod, PayoutRef, PayoutRelease, split_release
 from mesh.errors import PeerError
-from mesh.office.payouts.bank_files import Debtor, Transfer, encode_pain001, encode_transfers_csv
+from mesh.office.payouts.bank_files import Transfer, encode_pain001, encode_transfers_csv
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.commitments import Commitments
-from mesh.office.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config
-from mesh.office.payouts.runs import PayoutRefused, Run, short_id
+from mesh.office.payouts.first_terms import as_released
+from mesh.office.payouts.payer import Payer, require_complete
+from mesh.office.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config, payee_holds
+from mesh.office.payouts.runs import FILE_METHODS, PayoutRefused, Run, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
-from mesh.remedies import FetchClaims, option
+from mesh.remedies import FetchClaims, SetPayer, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.holdings import Holdings
 from mesh.views.payable import release_holds, released_rivals
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
-_TERMS_VERSION: Final = 1
+_TERMS_VERSION: Final = 2
+_DAYS_AHEAD_USUAL: Final = 15
+"""German banks need not accept a file any earlier (DK, Anlage 3)."""
+_DAYS_AHEAD_MAX: Final = 366
 _NO_FILE: Final = "No file was written"
 
 
@@ -35,12 +40,22 @@ class ExportOptions:
     """What the organiser adds to a run. A released run keeps the date and the CSV format of its first export."""
 
     today: date
-    debtor: Debtor | None = None
-    """Required if the run has SEPA transfers."""
+    payers: Sequence[Payer] = ()
+    """A new release with SEPA transfers takes the first. A released run takes the one that it had."""
     execution_date: date | None = None
     decimal_comma: bool = False
     earlier_runs: str | None = None
     """Required after a restore: see :mod:`mesh.office.payouts.earlier_runs`."""
+
+    def date_warning(self) -> str:
+        """Return why the organiser should confirm the execution date, or an empty string."""
+        days = ((self.execution_date or self.today) - self.today).days
+        if not _DAYS_AHEAD_USUAL < days <= _DAYS_AHEAD_MAX:
+            return ""
+        return (
+            f"The execution date {self.execution_date} is {days} days away. Many banks reject a file that is "
+            f"submitted more than {_DAYS_AHEAD_USUAL} days early, and the date cannot be changed after the export."
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,19 +65,20 @@ class Terms:
     execution_date: date
     decimal_comma: bool
     event_name: str
-    debtor: bytes
+    payer: bytes
     """A commitment, or empty if the run has no SEPA transfers."""
+    version: int = _TERMS_VERSION
 
     def encode(self) -> bytes:
         day = self.execution_date.isoformat()
-        return encode([_TERMS_VERSION, day, self.decimal_comma, self.event_name, self.debtor])
+        return encode([self.version, day, self.decimal_comma, self.event_name, self.payer])
 
     @classmethod
     def decode(cls, data: bytes) -> Terms:
         with suppress(PeerError, ValueError):
             match decode_array(data, bytes_max=TERMS_BYTES_MAX):
-                case [1, str(day), bool(decimal_comma), str(event_name), bytes(debtor)]:
-                    return cls(date.fromisoformat(day), decimal_comma, event_name, debtor)
+                case [1 | 2 as version, str(day), bool(decimal_comma), str(event_name), bytes(payer)]:
+                    return cls(date.fromisoformat(day), decimal_comma, event_name, payer, version)
                 case _:
                     pass
         raise PayoutRefused(f"the run was released by a newer version: upgrade tapmesh. {_NO_FILE}")
@@ -70,7 +86,7 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class BankFiles:
-    """Each file is empty if the run has no such transfers."""
+    """Each file is empty if the run has no such transfers, or if that file was cancelled."""
 
     payouts: Sequence[SignedPayout]
     """Including donations, which are in neither file."""
@@ -99,6 +115,7 @@ class Exporter:
             reasons: tuple[Reason, ...] = release_holds(views, payout, read_entry)
             reasons += (ClaimHold.WITHDRAWN,) if self._has_claim_ended(views, payout) else ()
             reasons += (ClaimHold.COMPETING,) if self._has_competing_claims(views, payout.body.card) else ()
+            reasons += payee_holds(stored.claim) if (stored := self._claims.get(payout.body.claim)) else ()
             if reasons:
                 left_out[payout] = HeldBack(payout.body.card, payout.body.amount_minor, reasons)
             else:
@@ -128,8 +145,14 @@ class Exporter:
         day = options.execution_date or options.today
         if day < options.today:
             raise PayoutRefused(f"the execution date {day} is in the past. Nothing was released")
-        terms = Terms(day, options.decimal_comma, event_config(views).name, self._commit_to_debtor(run, payouts))
-        return self._draft(views, run, terms, payouts)
+        if (day - options.today).days > _DAYS_AHEAD_MAX:
+            raise PayoutRefused(f"no bank accepts the execution date {day}, over a year away. Nothing was released")
+        terms = Terms(day, options.decimal_comma, event_config(views).name, b"")
+        payer = next(iter(self._payers(payouts)), None)
+        if payer is not None:
+            require_complete(payer, [one.payee for one in self._transfers(terms, payouts)[PayoutMethod.TRANSFER]])
+            terms = replace(terms, payer=self._commitments.payer(run.id, payer))
+        return _draft(run, terms, self._render(views, run.id, run.signed_ms, terms, payer, payouts))
 
     def draft_missing_parts(self, views: DeviceViews, run: Run) -> list[PayoutRelease]:
         """Return the bodies that complete an interrupted release, if the run still has exactly its payouts."""
@@ -137,69 +160,80 @@ class Exporter:
         payouts = run.in_state(PayoutState.PENDING, PayoutState.RELEASED)
         if sum(len(body.payouts) for body in signed) >= first.count or len(payouts) != first.count:
             return []
-        bodies = self._draft(views, run, self._released_terms(run, payouts), payouts)
+        files = self._render_again(views, run, payouts)
+        bodies = [] if files is None else _draft(run, Terms.decode(first.terms), files)
         return [body for body in bodies if body not in signed] if signed <= set(bodies) else []
 
-    def _draft(
-        self, views: DeviceViews, run: Run, terms: Terms, payouts: Sequence[SignedPayout]
-    ) -> list[PayoutRelease]:
-        digest = self._render(views, run.id, run.signed_ms, terms, payouts).digest
-        listed = [PayoutRef(payout.body.card, payout.id) for payout in payouts]
-        return list(split_release(run.id, run.signed_ms, terms.encode(), digest, listed))
-
     def files(self, views: DeviceViews, run: Run) -> BankFiles:
-        """Return exactly the files that were released, or raise :class:`PayoutRefused`."""
-        release, payouts = _released_payouts(run)
+        """Return exactly the files that were released and not cancelled, or raise :class:`PayoutRefused`."""
+        listed = _released_payouts(run)
+        cancelled = {suffix: method for suffix, method in FILE_METHODS.items() if run.is_file_cancelled(suffix)}
+        payouts = [payout for payout in listed if payout.body.method not in cancelled.values()]
         _require_no_rivals(views, run, payouts)
-        files = self._render(views, run.id, release.created_ms, self._released_terms(run, payouts), payouts)
-        if files.digest != release.digest:
+        if (files := self._render_again(views, run, listed)) is None:
             raise PayoutRefused(
                 f"the files of run {run.name} would differ from those that were released. Use the first export, or "
-                f"the version of tapmesh that made it. {_NO_FILE}"
+                f"the payer's details and the version of tapmesh that made it. {_NO_FILE}"
             )
-        return files
+        xml, csv = (b"" if "xml" in cancelled else files.xml), (b"" if "csv" in cancelled else files.csv)
+        return BankFiles(payouts, files.execution_date, xml, csv)
 
-    def _released_terms(self, run: Run, payouts: Sequence[SignedPayout]) -> Terms:
-        terms = Terms.decode(run.releases[0].body.terms)
+    def _render_again(self, views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> BankFiles | None:
+        """Return the files whose hash the release has, if these payouts give them."""
+        release = run.releases[0].body
+        terms = Terms.decode(release.terms)
         if self._options.execution_date not in {None, terms.execution_date}:
             raise PayoutRefused(
                 f"run {run.name} was released for {terms.execution_date}, and its files cannot change. Leave out ",
                 option("--date", "the execution date"),
                 f". {_NO_FILE}",
             )
-        if self._commit_to_debtor(run, payouts) != terms.debtor:
+        payers = [one for one in self._payers(payouts) if self._commitments.payer(run.id, one) == terms.payer]
+        if terms.payer and not payers:
             raise PayoutRefused(
                 f"run {run.name} was released with another ",
                 option("--name, --iban or --bic", "account holder, IBAN or BIC"),
                 f", and its files cannot change. Give the same values again. {_NO_FILE}",
             )
-        return terms
+        candidates: Sequence[Payer | None] = payers or (None,)
+        renderings = (self._render(views, run.id, release.created_ms, terms, payer, payouts) for payer in candidates)
+        return next((files for files in renderings if files.digest == release.digest), None)
 
-    def _commit_to_debtor(self, run: Run, payouts: Sequence[SignedPayout]) -> bytes:
+    def _payers(self, payouts: Sequence[SignedPayout]) -> Sequence[Payer]:
+        """Return no payers if none is needed."""
         if all(payout.body.method is not PayoutMethod.TRANSFER for payout in payouts):
-            return b""
-        if self._options.debtor is None:
-            account = option("--name and --iban", "its holder and IBAN")
-            raise PayoutRefused("SEPA transfers need the account to pay from: give ", account, f". {_NO_FILE}")
-        return self._commitments.debtor(run.id, self._options.debtor)
+            return ()
+        if not self._options.payers:
+            remedy = SetPayer().phrase("run '{}', or give --name and --iban", "give its holder and IBAN")
+            raise PayoutRefused("SEPA transfers need the account to pay from: ", remedy, f". {_NO_FILE}")
+        return self._options.payers
 
     def _render(
-        self, views: DeviceViews, run_id: bytes, created_ms: int, terms: Terms, payouts: Sequence[SignedPayout]
+        self,
+        views: DeviceViews,
+        run_id: bytes,
+        created_ms: int,
+        terms: Terms,
+        payer: Payer | None,
+        payouts: Sequence[SignedPayout],
     ) -> BankFiles:
-        transfers, debtor, xml, csv = self._transfers(terms, payouts), self._options.debtor, b"", b""
-        if debtor is not None and (sepa := transfers[PayoutMethod.TRANSFER]):
-            xml = encode_pain001(run_id.hex(), created_ms, terms.execution_date, debtor, sepa)
+        transfers, xml, csv = self._transfers(terms, payouts), b"", b""
+        if payer is not None and (sepa := transfers[PayoutMethod.TRANSFER]):
+            payer = Payer(payer.name, payer.iban, payer.bic) if terms.version == 1 else payer
+            xml = encode_pain001(run_id.hex(), created_ms, terms.execution_date, payer, sepa)
         if others := transfers[PayoutMethod.OTHER_TRANSFER]:
             csv = encode_transfers_csv(others, event_config(views).currency, decimal_comma=terms.decimal_comma)
         return BankFiles(payouts, terms.execution_date, xml, csv)
 
-    def _transfers(self, terms: Terms, payouts: Sequence[SignedPayout]) -> Mapping[PayoutMethod, list[Transfer]]:
+    def _transfers(self, terms: Terms, payouts: Sequence[SignedPayout]) -> dict[PayoutMethod, list[Transfer]]:
         transfers, missing = defaultdict[PayoutMethod, list[Transfer]](list), list[SignedPayout]()
         for payout in (payout for payout in payouts if payout.body.method is not PayoutMethod.DONATION):
             body, stored = payout.body, self._claims.get(payout.body.claim)
             if stored and stored.claim.payee and self._commitments.payee(body.run, stored.claim) == body.payee:
                 reference = f"Wristband {wristband_number(body.card)}, {terms.event_name}"
-                transfers[body.method].append(Transfer(payout.id, stored.claim.payee, body.amount_minor, reference))
+                transfer = Transfer(payout.id, stored.claim.payee, body.amount_minor, reference)
+                is_xml = body.method is PayoutMethod.TRANSFER
+                transfers[body.method].append(as_released(transfer, is_xml=is_xml) if terms.version == 1 else transfer)
             else:
                 missing.append(payout)
         if missing:
@@ -214,12 +248,17 @@ class Exporter:
         return transfers
 
 
-def _released_payouts(run: Run) -> tuple[PayoutRelease, list[SignedPayout]]:
-    """Return the run's only release, and its payouts in file order."""
+def _draft(run: Run, terms: Terms, files: BankFiles) -> list[PayoutRelease]:
+    listed = [PayoutRef(payout.body.card, payout.id) for payout in files.payouts]
+    return list(split_release(run.id, run.signed_ms, terms.encode(), files.digest, listed))
+
+
+def _released_payouts(run: Run) -> list[SignedPayout]:
+    """Return the payouts of the run's only release, in file order."""
     release = run.releases[0].body
     listed = {reference.id for one in run.releases for reference in one.body.payouts}
     payouts = [payout for payout in run.payouts if payout.id in listed]
-    if any(payout.state is PayoutState.CANCELLED for payout in payouts):
+    if is_cancelled(run):
         raise PayoutRefused(f"run {run.name} was cancelled, so its files must not be submitted. {_NO_FILE}")
     if len({(one.body.digest, one.body.count) for one in run.releases}) > 1:
         raise PayoutRefused(
@@ -236,7 +275,15 @@ def _released_payouts(run: Run) -> tuple[PayoutRelease, list[SignedPayout]]:
             f"run {run.name} was released by a revoked manager. If it is genuine, run 'tapmesh payouts confirm "
             f"{run.name}'. If your bank has no such file, run '{withdrawal_command(run.id)}'. {_NO_FILE}"
         )
-    return release, payouts
+    return payouts
+
+
+def is_cancelled(run: Run) -> bool:
+    """Return True if a run has cancelled payouts, and nothing left to export."""
+    if not run.releases:
+        return all(payout.state is PayoutState.CANCELLED for payout in run.payouts)
+    has_file = any(run.in_file(suffix) and not run.is_file_cancelled(suffix) for suffix in FILE_METHODS)
+    return not has_file and any(payout.was_released for payout in run.in_state(PayoutState.CANCELLED))
 
 
 def _require_no_rivals(views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> None:

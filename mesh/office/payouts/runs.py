@@ -9,11 +9,14 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from mesh.core.entry import Position
+from mesh.entries.bank_payout import PayoutMethod
 from mesh.remedies import Refusal, SignRun, option
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout, SignedRelease
 
 SHORT_ID_DIGITS: Final = 8
+FILE_METHODS: Final = {"xml": PayoutMethod.TRANSFER, "csv": PayoutMethod.OTHER_TRANSFER}
+"""The payouts in each of a run's bank files, by the file's suffix."""
 _Item = TypeVar("_Item")
 
 
@@ -44,6 +47,13 @@ class Run:
     def in_state(self, *states: PayoutState) -> list[SignedPayout]:
         return [payout for payout in self.payouts if payout.state in states]
 
+    def in_file(self, suffix: str) -> list[SignedPayout]:
+        return [one for one in self.payouts if one.was_released and one.body.method is FILE_METHODS[suffix]]
+
+    def is_file_cancelled(self, suffix: str) -> bool:
+        """Return True if this file must never be submitted."""
+        return any(payout.state is PayoutState.CANCELLED for payout in self.in_file(suffix))
+
 
 def short_id(identifier: bytes) -> str:
     return identifier.hex()[:SHORT_ID_DIGITS]
@@ -62,9 +72,8 @@ def find_runs(views: DeviceViews) -> list[Run]:
     return sorted(runs, key=lambda run: (run.signed_ms, run.id))
 
 
-def select_run(views: DeviceViews, name: str | None) -> Run:
+def select_run(runs: Sequence[Run], name: str | None) -> Run:
     """Find a run by its id or the start of it. Without a name, take the only pending run, or else the only run."""
-    runs = find_runs(views)
     if name is not None:
         hint = option("'tapmesh payouts list' shows the runs", "see the table of runs")
         return select_by_id({run.id: run for run in runs}, name, "payout run", hint)
@@ -74,7 +83,8 @@ def select_run(views: DeviceViews, name: str | None) -> Run:
         case [run]:
             return run
         case several:
-            raise PayoutRefused(f"name one of these payout runs: {', '.join(run.name for run in several)}")
+            every = option(". To export all signed runs, add --all")
+            raise PayoutRefused(f"name one of these payout runs: {', '.join(run.name for run in several)}", every)
 
 
 def select_by_id(items: Mapping[bytes, _Item], text: str, noun: str, hint: str) -> _Item:

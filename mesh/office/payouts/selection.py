@@ -41,7 +41,10 @@ class StoredClaim:
 
 def destination(claim: Claim) -> str | None:
     """Return the account to pay, or None for a donation."""
-    return None if claim.payee is None else claim.payee.bic + claim.payee.account
+    if claim.payee is None:
+        return None
+    payee = claim.payee.canonical()
+    return payee.bic + payee.account
 
 
 def by_wristband(claims: Iterable[StoredClaim]) -> dict[bytes, list[StoredClaim]]:

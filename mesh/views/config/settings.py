@@ -17,7 +17,18 @@ from mesh.entries.fields import is_bytes_of
 from mesh.limits import AMOUNT_MINOR_MAX, GUEST_PAGE_ADDRESS_CHARS_MAX, SELLER_TEXT_CHARS_MAX
 from mesh.remedies import Refusal, option
 from mesh.views.config.override_pin import STORED_PIN_BYTES
-from mesh.views.config.setting_types import AMOUNT, Section, Setting, ValueType, binary, choice, integer, text, url
+from mesh.views.config.setting_types import (
+    AMOUNT,
+    FLAG,
+    Section,
+    Setting,
+    ValueType,
+    binary,
+    choice,
+    integer,
+    text,
+    url,
+)
 
 SELLER_TEXT: Final = text(SELLER_TEXT_CHARS_MAX)
 _STORED_PIN: Final = ValueType(bytes, lambda value: value == b"" or is_bytes_of(value, STORED_PIN_BYTES))
@@ -161,6 +172,17 @@ class OptionalFields:
             "Deposits that one cashier may pay back per night without a supervisor's PIN. One order may use a fifth.",
             default="five times the giveaway limit",
             row="Deposit returns above {value} per cashier and night need a supervisor",
+        ),
+    ] = None
+    printed_codes: Annotated[
+        bool | None,
+        Setting(
+            FLAG,
+            "--printed-codes",
+            "Wristbands have printed codes",
+            "If off, tills show the guest page's QR code for each new wristband. Importing the codes switches it on.",
+            row="Wristbands have printed codes: {value}",
+            section="services",
         ),
     ] = None
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from datetime import date
-from functools import partial
 from pathlib import Path
 
 from gateway.settlement.reports.summary import closing_summary
@@ -15,9 +14,9 @@ from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.earlier_runs import NO_RUNS, check_earlier_runs, recovery_logs
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.planning import event_config, plan_run
-from mesh.office.payouts.procedure import export_run, sign_run
+from mesh.office.payouts.procedure import export_runs, sign_runs
 from mesh.office.payouts.release import Exporter, ExportOptions
-from mesh.office.payouts.runs import PayoutRefused
+from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_run
 from mesh.office.payouts.selection import StoredClaim
 from mesh.office.sign_off import end_event, sign_off
 from mesh.office.traders.accounts import Accounts
@@ -28,12 +27,13 @@ from mesh.office.traders.statement import WHOLE_EVENT
 from mesh.testing.people.books.festival import Festival
 from mesh.testing.people.books.truth import BooksAssertion, Bounds, proven_change
 from mesh.testing.people.evening import Step
-from mesh.testing.people.payouts.aftermath import COMMITMENTS, DEBTOR, german_iban
+from mesh.testing.people.payouts.aftermath import COMMITMENTS, PAYER, german_iban
 from mesh.testing.people.payouts.desk import Desk
 from mesh.testing.people.payouts.truth import Bank
 from mesh.testing.people.station import Chip, Station, complete
 from mesh.testing.people.truth import Violation, euros
 from mesh.testing.venue_sim.wristband import wristband_id_of
+from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.losses import LossReason
 
 
@@ -85,7 +85,7 @@ class Closing:
         desk, plan = Desk(office.name, office, self._venue), plan_run(office.as_holdings(), self._claims)
         amounts, held = [one.payable.amount_minor for one in plan.payments], [one.reasons for one in plan.held]
         self._story.append(f"{chip.name} claims. Office signs {amounts}, and holds back {held}")
-        sign_run(desk, plan, COMMITMENTS, run_id)
+        sign_runs(desk, plan, COMMITMENTS, [run_id for _ in plan.runs])
         try:
             if plan.payments:
                 self._export(desk, run_id)
@@ -97,10 +97,14 @@ class Closing:
             self._export(desk, run_id)
 
     def _export(self, desk: Desk, run_id: bytes) -> None:
+        def select(views: DeviceViews) -> list[Run]:
+            run = select_run(find_runs(views), run_id.hex())
+            check_earlier_runs(views, run, ",".join(one.run for one in self._bank.transfers) or NO_RUNS)
+            return [run]
+
         desk.sync()
-        check = partial(check_earlier_runs, stated=",".join(one.run for one in self._bank.transfers) or NO_RUNS)
-        exporter = Exporter(self._claims, COMMITMENTS, ExportOptions(date(2031, 7, 14), DEBTOR))
-        if (files := export_run(desk, run_id.hex(), exporter, check).files) is not None:
+        exporter = Exporter(self._claims, COMMITMENTS, ExportOptions(date(2031, 7, 14), [PAYER]))
+        if (files := export_runs(desk, select, exporter)[0].files) is not None:
             self._bank.submit(run_id.hex(), files.xml)
 
     def _proven(self, chip: Chip, device: str | None = None) -> Bounds:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from functools import partial
@@ -15,14 +16,15 @@ from stdnum import iban
 from mesh.core.kinds import SELLING, Kind, Operation
 from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
-from mesh.office.payouts.bank_files import Debtor
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.payee import Payee
+from mesh.office.payouts.payer import Payer
 from mesh.office.payouts.planning import plan_run
-from mesh.office.payouts.procedure import cancel_run, confirm_run, export_run, record_returns, sign_run
+from mesh.office.payouts.procedure import cancel_run, confirm_run, export_runs, record_returns, sign_runs
 from mesh.office.payouts.release import Exporter, ExportOptions
-from mesh.office.payouts.runs import Run, find_runs
+from mesh.office.payouts.run_limits import RunLimits, apply_limits
+from mesh.office.payouts.runs import Run, find_runs, select_run, short_id
 from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.office.sign_off import end_event, sign_off
 from mesh.testing.people.counter import NO_MISHAP
@@ -32,14 +34,16 @@ from mesh.testing.people.payouts.truth import Bank
 from mesh.testing.people.station import Station, complete
 from mesh.testing.people.truth import Flow, Violation
 from mesh.testing.people.venue import Venue
+from mesh.views.device_views import DeviceViews
 from mesh.views.night.nights import current_night, find_nights
 from mesh.views.wristbands.payouts import PayoutState
 from reader.tap.commands import NewOrder
 
 COMMITMENTS: Final = Commitments(bytes(32))
-DEBTOR: Final = Debtor("People", "DE89370400440532013000")
+PAYER: Final = Payer("People", "DE89370400440532013000")
 _TODAY: Final = date(2031, 7, 14)
 _FINAL_ROUNDS: Final = 3
+_NO_LIMITS: Final = RunLimits()
 
 
 def german_iban(account: int) -> str:
@@ -67,6 +71,8 @@ class Aftermath:
         self._evening = evening = Evening(venue, seed)
         self.story, self._bank, self._claims = evening.story, Bank(), list[StoredClaim]()
         self._copies = 0
+        self._claims_of = defaultdict[int, list[tuple[bytes, str | None]]](list)
+        """Each guest's claims, with the holders of their accounts."""
         for guest in range(len(evening.guests)):
             evening.run(Step("top_up", guest, amount=5_00))
             evening.run(Step("buy", guest, amount=3_00 + guest))
@@ -124,6 +130,7 @@ class Aftermath:
             self._rng.randbytes(16), self._evening.counters.cards[band], self._venue.office.process.wall_ms(), payee
         )
         self._claims.append(StoredClaim(claim))
+        self._claims_of[guest].append((claim.id, holder))
         self.story.append(f"{band.name} is claimed for {holder or 'a closed account'}")
 
     def late_top_up(self, step: PayoutStep) -> None:
@@ -175,28 +182,58 @@ class Aftermath:
         for action in step.interruption.split("+"):
             getattr(self, action)(PayoutStep(action, 1 - step.who, step.choice // 2))
 
-    def sign(self, step: PayoutStep) -> None:
+    def sign(self, step: PayoutStep, limits: RunLimits = _NO_LIMITS) -> None:
         def command(desk: Desk) -> None:
             with desk.holdings() as holdings:
-                plan = plan_run(holdings, self._claims)
-            sign_run(desk, plan, COMMITMENTS, self._rng.randbytes(16))
-            self.story.append(f"  {desk.name} signs {[one.payable.amount_minor for one in plan.payments]}")
+                plan = apply_limits(plan_run(holdings, self._claims), limits)
+            run_ids = [self._rng.randbytes(16) for _ in plan.runs]
+            if limits.transfers:
+                self._bank.limits |= dict.fromkeys(map(short_id, run_ids), limits.transfers)
+            sign_runs(desk, plan, COMMITMENTS, run_ids)
+            self.story.append(f"  {desk.name} signs {[[x.payable.amount_minor for x in run] for run in plan.runs]}")
 
-        self._command(step, "payouts run --sign", command)
+        self._command(step, "payouts run --sign" + " --max-transfers 1" * bool(limits.transfers), command)
+
+    def sign_one(self, step: PayoutStep) -> None:
+        self.sign(step, RunLimits(1))
+
+    def sign_split(self, step: PayoutStep) -> None:
+        self.sign(step, RunLimits(1, all_runs=True))
 
     def export(self, step: PayoutStep) -> None:
-        self._command(step, "payouts export", lambda desk: self._export(desk, self._pick_run(desk, step), step.choice))
+        self._command(
+            step, "payouts export", lambda desk: self._export(desk, [self._pick_run(desk, step)], step.choice)
+        )
 
-    def _export(self, desk: Desk, run: Run, days: int) -> None:
-        options = ExportOptions(_TODAY + timedelta(days), DEBTOR)
-        files = export_run(desk, run.id.hex(), Exporter(self._claims, COMMITMENTS, options)).files
+    def export_all(self, step: PayoutStep) -> None:
+        def command(desk: Desk) -> None:
+            pending = [run for run in find_runs(desk.station.views) if run.in_state(PayoutState.PENDING)]
+            self._export(desk, pending, step.choice)
+
+        self._command(step, "payouts export --all", command)
+
+    def _export(self, desk: Desk, runs: Sequence[Run], days: int) -> None:
+        def select(views: DeviceViews) -> list[Run]:
+            return [select_run(find_runs(views), run.id.hex()) for run in runs]
+
+        options = ExportOptions(_TODAY + timedelta(days), [PAYER])
+        exports = export_runs(desk, select, Exporter(self._claims, COMMITMENTS, options))
         desk.step()
-        if files is not None:
-            self.story.append(
-                f"  {desk.name} submits run {run.name}: {[one.body.amount_minor for one in files.payouts]}"
-            )
-            self._bank.submit(run.name, files.xml)
-            self._bank.submit(run.name, files.csv)
+        for name, files in ((export.run.name, export.files) for export in exports if export.files is not None):
+            self.story.append(f"  {desk.name} submits run {name}: {[x.body.amount_minor for x in files.payouts]}")
+            self._bank.submit(name, files.xml)
+            self._bank.submit(name, files.csv)
+
+    def bank_rejects(self, step: PayoutStep) -> None:
+        self._bank.rejects_next = "csv" if step.choice % 4 == 0 else "xml"
+        self.story.append(f"The bank will reject the next {self._bank.rejects_next} file")
+
+    def cancel_rejected(self, step: PayoutStep) -> None:
+        self._command(step, "payouts cancel --not-submitted --file", self._cancel_rejected)
+
+    def _cancel_rejected(self, desk: Desk) -> None:
+        for run, suffix in self._bank.rejected:
+            cancel_run(desk, run, not_submitted=True, file=suffix)
 
     def cancel(self, step: PayoutStep) -> None:
         self._command(step, "payouts cancel", lambda desk: cancel_run(desk, self._pick_run(desk, step).id.hex()))
@@ -253,11 +290,18 @@ class Aftermath:
             desk.sync()
         self.till_syncs(PayoutStep(""))
         self._desks[0], step = self._open_desk("Manager C"), PayoutStep("")
+        self._bank.rejects_next = ""
+        # Whatever has happened to runs and files, a guest with one good claim never has to make another.
+        names = dict(enumerate(guest.name for guest in self._evening.guests))
+        done = {who: one[0][0] for who, one in self._claims_of.items() if [x[1] for x in one] == [names[who]]}
         for _ in range(_FINAL_ROUNDS):
             self._reconcile(self._desks[0])
             self.returned(step)
-            self._claims = [replace(stored, decision=Decision.REJECTED) for stored in self._claims]
-            for who in range(len(self._evening.guests)):
+            self._claims = [
+                one if one.claim.id in done.values() else replace(one, decision=Decision.REJECTED)
+                for one in self._claims
+            ]
+            for who in sorted(names.keys() - done.keys()):
                 self.claim(PayoutStep("", who, 1))
             self.sign(step)
             self.export(replace(step, choice=1))
@@ -269,6 +313,7 @@ class Aftermath:
     def _reconcile(self, desk: Desk) -> None:
         """Compare each run with the bank statement."""
         desk.sync()
+        self._cancel_rejected(desk)
         executed = {transfer.reference for transfer in self._bank.transfers}
         for run in find_runs(desk.station.views):
             name, unreversed = run.id.hex(), [payout for payout in run.payouts if not payout.is_reversed]

@@ -1,4 +1,4 @@
-"""Ground truth for bank payouts: a bank that pays every line of every distinct file that it is given.
+"""Ground truth for bank payouts: a bank that pays every line of every distinct file that it accepts.
 
 This model imports nothing from the product. It reads the files as a bank would, and knows who holds each account.
 """
@@ -18,6 +18,7 @@ class PayoutAssertion(IntEnum):
     GUEST_WHOLE = 2
     RIGHT_ACCOUNT = 3
     SAME_FILE = 4
+    WITHIN_LIMIT = 5
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
@@ -37,13 +38,22 @@ class Bank:
     holders: dict[str, str] = field(default_factory=dict)
     """By account number. A transfer to any other account is returned."""
     transfers: list[BankTransfer] = field(default_factory=list)
+    limits: dict[str, int] = field(default_factory=dict)
+    """The most transfers that the organiser asked for, by run."""
+    rejects_next: str = ""
+    """`xml` or `csv`."""
+    rejected: list[tuple[str, str]] = field(default_factory=list)
     _files: dict[bytes, tuple[str, bool]] = field(default_factory=dict)
 
     def submit(self, run: str, data: bytes) -> None:
-        """Execute a file, unless it is empty or exactly the same file was executed before."""
+        """Execute a file, unless it is empty or rejected, or exactly the same file was submitted before."""
         if data and data not in self._files:
             is_xml = data.startswith(b"<?xml")
             self._files[data] = run, is_xml
+            if self.rejects_next == ("xml" if is_xml else "csv"):
+                self.rejected.append((run, self.rejects_next))
+                self.rejects_next = ""
+                return
             for reference, account, amount in _read_xml(data) if is_xml else _read_csv(data):
                 cents = int(Decimal(amount) * 100)
                 self.transfers.append(BankTransfer(run, reference, account, cents, account not in self.holders))
@@ -66,6 +76,9 @@ class Bank:
                 yield PayoutAssertion.RIGHT_ACCOUNT, f"{holder} received {self.received(holder) / 100:.2f}"
         if len(set(self._files.values())) < len(self._files):
             yield PayoutAssertion.SAME_FILE, "two exports of one run gave different files"
+        for run, limit in self.limits.items():
+            if (count := sum(one.run == run for one in self.transfers)) > limit:
+                yield PayoutAssertion.WITHIN_LIMIT, f"run {run} has {count} transfers, and the limit was {limit}"
 
 
 def _read_xml(data: bytes) -> Iterator[tuple[str, str, str]]:

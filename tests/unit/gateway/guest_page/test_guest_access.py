@@ -32,7 +32,7 @@ def test_wrong_code_and_unknown_wristband_get_one_answer(event, guest):
     forms = [
         event.credentials() | WRONG,
         event.credentials(unknown),
-        {"number": access_link(None, event.settings.access_key, unknown.card)},
+        {"number": unknown.card.hex() + WRONG["code"]},
         {"ticket": event.band.card.hex() + "0" * 32},
         {"number": "' OR 1=1 --\0", "code": "é" * 10},
         {f"field{number}": "" for number in range(100)},

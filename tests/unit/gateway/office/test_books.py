@@ -270,7 +270,7 @@ def test_refused_and_left_out_payouts_name_controls_and_have_buttons(desk):
     with running_office(desk.venue) as browser:
         page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/run"))
         page = browser.submit(page, "/payouts/export")
-        assert "give its holder and IBAN" in page.text and not buttons(page)
+        assert "give its holder and IBAN" in page.text and buttons(page) == ["/payouts#payer"]
         page = browser.submit(page, "/payouts/returned", payment=desk.claims()["3000"]["payment_ids"][0])
         assert "the bank cannot have returned it" in page.text
         assert "Cancel run" in browser.submit(page, "/payouts/cancel").text
@@ -343,4 +343,4 @@ def test_claims_are_imported_paid_and_returned(desk):
         assert "Check No files on this computer" in browser.get("/payouts").text
         (desk.venue / "claims.db").write_bytes(b"damaged" * 1000)
         page = browser.get("/payouts")
-        assert "claims.db" in page.text and "Record a returned transfer" in page.text
+        assert "claims.db" in page.text and "Record returned transfers" in page.text

@@ -4,6 +4,7 @@ import shutil
 import sqlite3
 import subprocess
 from contextlib import closing
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -104,7 +105,9 @@ def test_a_released_run_has_one_file_and_a_returned_claim_is_not_paid_again(ende
     (payout,) = ended.json("list", run)["payouts"]
     assert "has not been exported" in ended.run("returned", payout["payment_id"], code=2)
     assert "in the past" in ended.export("--date=2020-01-01", code=2)
-    assert "Submit each file to your bank once" in ended.export("--date=2999-01-01")
+    assert "over a year away. Nothing was released" in ended.export("--date=2999-01-01", code=2)
+    first = ended.export(f"--date={datetime.now(UTC).date() + timedelta(30)}")
+    assert "Many banks reject" in first and "Submit each file to your bank once" in first
     assert "exported before" in ended.export()
     assert "Leave out --date" in ended.export("--date=2999-01-02", code=2)
     assert "Give the same values again" in ended.export(f"--iban={OTHER_IBAN}", code=2)

@@ -48,7 +48,7 @@ def test_correction_replaces_only_its_original():
 
 def test_details_are_normalised():
     payee = make_payee(" Jo\u0308rg\n Müßig\u202e", "iban de89\u00a03704-0044 0532 0130 00", "COBADEFF", "Berlin")
-    assert payee == Payee("Jörg Müßig", IBAN)
+    assert (payee, payee.canonical()) == (Payee("Jörg Müßig", IBAN, "COBADEFF"), Payee("Jörg Müßig", IBAN))
     assert (payee.is_sepa, payee.country) == (True, "DE")
 
 

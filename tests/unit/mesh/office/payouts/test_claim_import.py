@@ -31,7 +31,7 @@ def read(text, encoding="utf-8", time_ms=1, seed=bytes(32)):
 )
 def test_an_ordinary_file_gives_the_same_claim_as_a_clean_one(text, encoding):
     (clean,), (claim,) = read(CLEAN), read(text, encoding, time_ms=2)
-    assert (claim.id, claim.wristband, claim.payee) == (clean.id, ANN, Payee("Jörg Müßig", IBAN))
+    assert (claim.id, claim.wristband, claim.payee.canonical()) == (clean.id, ANN, Payee("Jörg Müßig", IBAN))
 
 
 def test_the_id_depends_on_the_attempt_and_on_the_root_key():

@@ -1,0 +1,102 @@
+"""Claims and printed codes. Claims are decrypted only by actions, because that takes seconds at a large event."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from gateway.office.handlers import Done, Download, Page, Routes, Submission
+from gateway.office.text import claims as reports
+from mesh.limits import CLAIM_LIST_BYTES_MAX, CODE_LIST_BYTES_MAX
+from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, open_with_views
+from mesh.office.payouts.payee import format_iban
+from mesh.office.payouts.printed_codes import CodeImport, check_sample, import_codes, remove_codes
+from mesh.office.payouts.selection import ClaimStatus
+from mesh.remedies import ListClaims
+from mesh.views.wristbands.number import wristband_number
+
+_ROWS_SHOWN_MAX: Final = 200
+
+routes = Routes()
+
+
+@routes.action("/payouts/fetch", "Fetching claims")
+def fetch(form: Submission) -> Done:
+    return Done(reports.fetched_text(fetch_claims(form.venue)))
+
+
+@routes.action("/payouts/import", "Importing claims")
+def import_claims(form: Submission) -> Done:
+    data, notes = form.upload("list", csv_bytes_max=CLAIM_LIST_BYTES_MAX), list[str]()
+
+    def review(listed: Imported) -> bool:
+        lines = [*reports.import_lines(listed, dry_run=True), *notes]
+        table = reports.import_table(listed)
+        form.confirm("text_preview.html", button="Import", title="Import these claims?", lines=lines, table=table)
+        return True
+
+    with open_with_views(form.venue, use_page=False) as (claims, views):
+        imported = claims.import_list(views, data, notes.append, review)
+    lines = list(reports.import_lines(imported, dry_run=False))
+    if competing := imported.statuses[ClaimStatus.COMPETING]:
+        lines.append(ListClaims().offer(f"Competing claims: {competing:,}. Choose one per wristband."))
+    return Done(*lines)
+
+
+@routes.action("/payouts/claims", "Reading the claims")
+def list_claims(form: Submission) -> Page:
+    digits = "".join(filter(str.isalnum, form.text("number"))).lower()
+    with open_with_views(form.venue, use_page=False) as (claims, views):
+        stored = [one for one in claims.store.load() if one.claim.wristband.hex().startswith(digits)]
+        listed = list(reports.claim_documents(views, stored, show_accounts=form.flag("show_accounts")))
+    listed.sort(key=lambda claim: claim["status"] != ClaimStatus.COMPETING)
+    counts = Counter(claim["status"] for claim in listed)
+    return Page("claims.html", claims=listed[:_ROWS_SHOWN_MAX], counts=counts, search=form.data)
+
+
+@routes.action("/payouts/decide", "Recording the decision")
+def decide(form: Submission) -> Done:
+    verb, name = ("Choose", form.text("choose")) if form.flag("choose") else ("Reject", form.text("reject"))
+
+    def review(claim: Claim) -> None:
+        payee = "a donation" if claim.payee is None else f"{claim.payee.name}, {format_iban(claim.payee.account)}"
+        lines = [f"Wristband {wristband_number(claim.wristband)}: {payee}."]
+        lines += ["The wristband's other claims will be rejected."] if form.flag("choose") else []
+        form.confirm("text_preview.html", button=verb, title=f"{verb} this claim?", lines=lines)
+
+    with open_with_views(form.venue, use_page=not form.flag("no_page")) as (claims, views):
+        if form.flag("choose"):
+            return Done(*reports.chosen_lines(*claims.choose(views, name, review)), to="/payouts")
+        return Done(f"Rejected {reports.claim_text(claims.reject(views, name, review))}.", to="/payouts")
+
+
+@routes.action("/payouts/contacts", "Finding the guests to contact")
+def contacts(form: Submission) -> Download:
+    content = reports.contacts_csv(*list_contacts(form.venue), decimal_comma=form.flag("decimal_comma"))
+    return Download("contacts.csv", "text/csv; charset=utf-8", content)
+
+
+@routes.action("/payouts/codes", "Importing printed codes")
+def import_printed_codes(form: Submission) -> Done:
+    data, notes = form.upload("list", csv_bytes_max=CODE_LIST_BYTES_MAX), list[str]()
+
+    def review(listed: CodeImport) -> bool:
+        lines = [*reports.code_import_lines(listed, dry_run=True), *notes]
+        form.confirm("text_preview.html", button="Import", title="Import these codes?", lines=lines)
+        return True
+
+    return Done(*reports.code_import_lines(import_codes(form.venue, data, notes.append, review), dry_run=False))
+
+
+@routes.action("/payouts/codes/check", "Checking the sample")
+def check_printed_code(form: Submission) -> Done:
+    return Done(reports.sample_text(check_sample(form.venue, form.text("code"), form.text("number"))))
+
+
+@routes.action("/payouts/codes/remove", "Removing the printed codes")
+def remove_printed_codes(form: Submission) -> Done:
+    lines = ["They will no longer open the guest page. Claims are kept."]
+    form.confirm("text_preview.html", button="Remove", title="Remove all printed codes?", lines=lines)
+    remove_codes(form.venue, use_page=not form.flag("no_page"))
+    return Done(reports.CODES_REMOVED)

@@ -1,0 +1,144 @@
+"""Claims and printed codes, as JSON documents and as text. Bank details appear only where they are asked for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from gateway.office.text.payouts import STATE_LABELS, Document, local_time, wristband_fields
+from mesh.core.csv_export import NameCell, NumberCell, encode_csv
+from mesh.core.currency import Currency
+from mesh.core.text import format_count
+from mesh.formatting.table import format_table
+from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.claims import Fetched, Imported
+from mesh.office.payouts.contacts import Contact
+from mesh.office.payouts.payee import Payee, format_iban
+from mesh.office.payouts.printed_codes import CodeImport
+from mesh.office.payouts.runs import short_id
+from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
+from mesh.remedies import FetchClaims, advise
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.payouts import PayoutState
+
+CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
+_CONTACT_COLUMNS: Final = ("wristband", "email", "account_holder", "amount", "currency", "reason")
+_ROWS_SHOWN_MAX: Final = 50
+_DIGITS_SHOWN: Final = 4
+
+
+def fetched_text(fetched: Fetched) -> str:
+    text = f"Fetched {format_count(fetched.new, 'new claim')}; the guest page has {fetched.on_page:,}."
+    text += f" Rejected or erased at another copy of the office: {fetched.withdrawn:,}." if fetched.withdrawn else ""
+    text += f" Sent it {format_count(fetched.codes_sent, 'printed code')}." if fetched.codes_sent else ""
+    return text + (f" Skipped as damaged or invalid: {len(fetched.unreadable):,}." if fetched.unreadable else "")
+
+
+def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
+    verb = "The list has" if dry_run else "Imported"
+    yield f"{verb} {format_count(imported.new, 'new claim')}; already imported: {imported.known:,}."
+    if imported.updated:
+        yield f"Of those, with a new email address, BIC or separators: {imported.updated:,}."
+    if count := imported.statuses[ClaimStatus.RETURNED]:
+        yield f"Not paid again, because the transfer was returned: {count:,}. Correct the row, or raise its 'attempt'."
+    if paid := imported.already_paid:
+        numbers = ", ".join(map(wristband_number, paid[:_ROWS_SHOWN_MAX])) + ", ..." * (len(paid) > _ROWS_SHOWN_MAX)
+        yield f"WARNING: already paid out for another claim, and not paid again: {numbers}."
+
+
+def import_table(imported: Imported) -> list[Sequence[str]]:
+    """Return a heading and the first new claims. Accounts without check digits come first, to be checked by eye."""
+    rows: list[Sequence[str]] = [("Wristband", "Account holder", "Account", "BIC", "Address", "Email")]
+    for claim in sorted(imported.claims, key=lambda one: one.payee is None or one.payee.is_sepa)[:_ROWS_SHOWN_MAX]:
+        payee = claim.payee or Payee("", "donation")
+        account = format_iban(payee.account)
+        rows.append((wristband_number(claim.wristband), payee.name, account, payee.bic, payee.address, claim.email))
+    if (more := len(imported.claims) - _ROWS_SHOWN_MAX) > 0:
+        rows.append((f"and {more:,} more", "", "", "", "", ""))
+    return rows if imported.claims else []
+
+
+def code_import_lines(result: CodeImport, *, dry_run: bool) -> Iterator[str]:
+    verb = "The list has" if dry_run else "Imported"
+    new = format_count(result.new, "new code")
+    yield f"{verb} {new}; already imported: {result.known:,}; in all: {result.total:,}."
+    if result.replaced:
+        yield f"WARNING: earlier codes that this list contradicts, and replaces: {result.replaced:,}."
+    if result.unsent:
+        yield advise(
+            f"The codes open nothing yet: {result.unsent}. Once the page runs, ", FetchClaims(), " to send them."
+        )
+    elif not dry_run:
+        yield "The guest page has them. Now check a sample wristband."
+
+
+def sample_text(number: str) -> str:
+    return f"The list is right for this sample: its code opens wristband {number}."
+
+
+def chosen_lines(chosen: Claim, rejected: Sequence[Claim]) -> Iterator[str]:
+    yield f"Chose {claim_text(chosen)}."
+    if rejected:
+        yield f"Rejected: {', '.join(short_id(claim.id) for claim in rejected)}."
+
+
+def claim_text(claim: Claim) -> str:
+    return f"claim {short_id(claim.id)} for wristband {wristband_number(claim.wristband)}"
+
+
+def claim_documents(views: DeviceViews, claims: Iterable[StoredClaim], *, show_accounts: bool) -> Iterator[Document]:
+    """Yield the claims by wristband. A claim in a run has the status of its latest payout."""
+    for wristband, group in by_wristband(claims).items():
+        payouts = views.cards.payouts.of(wristband)
+        statuses = classify_claims(group, payouts)
+        for stored in sorted(group, key=lambda one: one.claim.time_ms):
+            claim, payee = stored.claim, stored.claim.payee
+            own = [one for one in payouts if one.body.claim == claim.id and one.state is not PayoutState.CANCELLED]
+            status = statuses[claim.id].value
+            if statuses[claim.id] is ClaimStatus.ACTIVE:
+                status = STATE_LABELS[own[-1].state] if own else "open"
+            shown = payee and (format_iban(payee.account) if show_accounts else f"...{payee.account[-_DIGITS_SHOWN:]}")
+            yield {
+                "claim": claim.id.hex(),
+                **wristband_fields(wristband),
+                "time_ms": claim.time_ms,
+                "source": "page" if stored.from_page else "import",
+                "status": status,
+                "payout_state": STATE_LABELS[own[-1].state] if own else None,
+                "name": payee and payee.name,
+                "account": shown,
+                "payment_ids": [payout.id.hex() for payout in own],
+            }
+
+
+def claims_lines(documents: Sequence[Document]) -> list[str]:
+    rows = [
+        (
+            short_id(bytes.fromhex(one["claim"])),
+            one["wristband"],
+            local_time(one["time_ms"]),
+            one["source"],
+            ", ".join(dict.fromkeys(filter(None, (one["status"], one["payout_state"])))),
+            one["account"] or "donation",
+            one["name"] or "",
+        )
+        for one in documents
+    ]
+    header = ("Claim", "Wristband", "Received", "Source", "Status", "Account", "Account holder")
+    return format_table([header, *rows]) if rows else ["There are no such claims."]
+
+
+def contacts_csv(contacts: Iterable[Contact], currency: Currency, *, decimal_comma: bool) -> bytes:
+    rows = (
+        (
+            NameCell(wristband_number(claim.wristband)),
+            NameCell(claim.email),
+            NameCell("" if claim.payee is None else claim.payee.name),
+            NumberCell(currency.format(amount_minor).removeprefix(f"{currency.code} ")),
+            currency.code,
+            reason,
+        )
+        for claim, amount_minor, reason in contacts
+    )
+    return encode_csv([_CONTACT_COLUMNS, *rows], decimal_comma=decimal_comma)

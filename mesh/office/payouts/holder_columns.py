@@ -1,0 +1,54 @@
+"""Which columns of a list of claims have the account holder's name.
+
+Banks compare that name with the account, and a web form's export often has the guest's name too.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from mesh.spreadsheets.columns import match_columns, words_of
+from mesh.spreadsheets.grid import BadSheet, quoted
+from mesh.spreadsheets.sheet import Sheet
+
+HOLDER: Final = "account holder"
+_NAME: Final = re.compile(r"namen?\b|naam\b|\b(?:(?:pre)?nom|(?:cog)?nome|nombre|apellidos?)\b")
+_HOLDER: Final = re.compile(
+    "holder|owner|payee|benefici|inhaber|empfanger|titula|houder|intestat|account name|name on (?:the )?(?:bank )?acc"
+)
+_GUEST: Final = re.compile("guest|gast|ticket|band|bracelet|billet|card|karte")
+_OTHER_DETAIL: Final = re.compile(
+    "add?ress|anschrift|mail|phone|telefon|iban|bic|signature|unterschrift|user ?name|event|"
+    "^(?:bank ?name|name (?:of|der) (?:the |your )?bank|nom de (?:la )?banque)$"
+)
+_FIRST: Final = re.compile(r"(?:first|given|fore|vor) ?name|prenom|voornaam")
+_LAST: Final = re.compile(r"(?:last|family|sur|nach|familien) ?name|famille|achternaam|apellido|cognome")
+_BARE: Final = re.compile(r"(?:name|nom|naam|nombre|nome)(?: (?:of|des|du) .*(?:holder|inhaber|titulaire).*)?")
+"""Beside a first name, this is the last name."""
+_BOTH: Final = re.compile(r"\b(?:and|und|et)\b")
+
+
+def find_holder_columns(sheet: Sheet) -> list[int]:
+    """Return the index of the holder's name, or those of the first and last name. Raises `BadSheet` if in doubt."""
+    if HOLDER in sheet.names:
+        return [sheet.names.index(HOLDER)]
+    others = {index for column, index in sheet.columns.items() if column != HOLDER}
+    headings = {index: words_of(name) for index, name in enumerate(sheet.names) if index not in others}
+    listed = {index for index in headings if match_columns([sheet.names[index]], [HOLDER])}
+    headings = {index: words for index, words in headings.items() if not _OTHER_DETAIL.search(words)}
+    names = [index for index, words in headings.items() if index in listed or _NAME.search(words)]
+    holders = [index for index, words in headings.items() if _HOLDER.search(words)]
+    certain = [index for index in holders if index in names and not _GUEST.search(headings[index])]
+    candidates = certain or sorted({*names, *holders})
+    first = [index for index in candidates if _FIRST.search(headings[index]) and not _BOTH.search(headings[index])]
+    last = [index for index in candidates if _LAST.search(headings[index]) or _BARE.fullmatch(headings[index])]
+    if len(candidates) == 2 and len(first) == len(last) == 1 and first != last:
+        return first + last
+    if len(candidates) > 1 or first:
+        found = " or ".join(quoted(sheet.headings[index]) for index in candidates)
+        raise BadSheet(
+            f"{sheet.place(sheet.header)}: it is not clear whether {found} is the account holder's whole name. Give "
+            f"the right column the heading {HOLDER!r}"
+        )
+    return candidates

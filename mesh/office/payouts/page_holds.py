@@ -1,0 +1,44 @@
+"""What the office tells the guest page about claims that it holds back (docs/spec/claims.md).
+
+The page can open no claim and knows no imported one, so only the office can tell whether a claim will be paid.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from mesh.core.codec import Value, decode_array, encode
+from mesh.limits import GUEST_REQUEST_BYTES_MAX
+from mesh.office.payouts.planning import HeldBack
+from mesh.office.payouts.selection import StoredClaim
+
+
+class PageHold(NamedTuple):
+    reason: str
+    amount_minor: int
+    claimed_ms: int
+    """The time of the wristband's newest claim from the page, among those that the office had."""
+
+
+def encode_holds(held: Iterable[HeldBack], claims: Iterable[StoredClaim]) -> dict[bytes, bytes]:
+    """Return the holds by wristband id."""
+    claimed_ms, holds = defaultdict[bytes, int](int), defaultdict[bytes, list[Value]](list)
+    for claim in (stored.claim for stored in claims if stored.from_page):
+        claimed_ms[claim.wristband] = max(claimed_ms[claim.wristband], claim.time_ms)
+    for one in held:
+        holds[one.wristband] += ([reason.value, one.amount_minor, claimed_ms[one.wristband]] for reason in one.reasons)
+    return {wristband: encode(rows) for wristband, rows in holds.items()}
+
+
+def decode_holds(data: bytes) -> list[PageHold]:
+    """Return one wristband's holds. Raises `PeerError`."""
+    holds = []
+    for row in decode_array(data, bytes_max=GUEST_REQUEST_BYTES_MAX):
+        match row:
+            case [str(reason), int(amount_minor), int(claimed_ms), *_]:
+                holds.append(PageHold(reason, amount_minor, claimed_ms))
+            case _:
+                pass
+    return holds
