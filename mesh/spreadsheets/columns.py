@@ -88,8 +88,8 @@ SYNONYMS: Final = {
     "email": "email address, e-mail adresse, mail, mailadresse, adresse e-mail, adresse mail, courriel, e-mailadres",
     # Returned transfers
     "payment id": """end-to-end id, end-to-end reference, end-to-end, e2e id, e2e reference, eref, end-to-end-referenz,
-        ende-zu-ende-referenz, kundenreferenz, référence de bout en bout, payment, reference, referenz, id,
-        verwendungszweck, description, libellé""",
+        ende-zu-ende-referenz, kundenreferenz end-to-end, kundenreferenz, référence de bout en bout, payment, reference,
+        referenz, id, verwendungszweck, description, libellé""",
     "amount": "betrag, umsatz, montant, bedrag, importe, importo",
     "debit": "debit amount, paid out, soll, belastung",
     "direction": "credit/debit, debit/credit, soll/haben, soll/haben-kennzeichen, s/h, sens, af bij",

@@ -20,7 +20,7 @@ export function cardActions(app) {
   if (state.qr && !app.isDismissed) return { buttons: [...state.offers.map((offer) => command(...offer)), button(TEXTS.done, () => app.dismiss())] };
   if (can("cancel") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
   if (state.offers.length === 1 && !state.sheet && !state.qr) return { buttons: [command(...state.offers[0], state.light !== "plain")] };
-  const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms) ? [command(TEXTS.receipt, "receipt topup"), button(TEXTS.takeBack, () => voidTopUp(app))]
+  const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms || app.isDismissed) ? [command(TEXTS.receipt, "receipt topup"), button(TEXTS.takeBack, () => voidTopUp(app))]
     : can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
   const [unpaid] = app.orders.unpaid;
   const { step } = state.night, night = step && state.light === "plain" && !state.table.length ? [command(...step, true)] : [];

@@ -27,6 +27,14 @@ def scan(staff, zbarimg, picture):
     return subprocess.check_output([zbarimg, "--quiet", "--raw", "--nodbus", picture], text=True).strip()
 
 
+def scan_guest_link(staff, number, *camera):
+    staff.reads(f"Wristband {number}, access code")
+    link = scan(staff, *camera)
+    assert link.startswith(f"{PAGE}#{number.replace('-', '')}")
+    staff.choose("Done")
+    return link
+
+
 def replace_wristband(staff, number, *proof):
     Fingers(staff.page).touch("More", "Wristbands", "Replace wristband", *number.replace("-", ""), "OK", *proof)
     staff.touch("OK")
@@ -44,14 +52,14 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
 
     number = till.tap("topup 20")["wristband"]
-    staff.reads("TOPPED UP")
+    first_link = scan_guest_link(staff, number, *camera)
     staff.choose("Receipt")
     staff.reads("access code")
     receipt = scan(staff, *camera)
     (code,), link = re.findall(r"Access code (\S+)", receipt), receipt.splitlines()[-1]
     assert link.startswith(f"{PAGE}#{number.replace('-', '')}") and parse_credentials(link)[1] == code.replace("-", "")
     staff.choose("Print")
-    assert link in printer.paper(f"Access code {code}")
+    assert first_link == link and link in printer.paper(f"Access code {code}")
 
     staff.choose("Done")
     assert "tap the wristband without an order first" in till.request("code", "refused")["reason"]
@@ -65,7 +73,7 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     till.present("second")
     second = till.program.until("green")["wristband"]
     till.remove_wristband()
-    staff.reads("READY TO USE")
+    scan_guest_link(staff, second, *camera)
     replace_wristband(staff, second, "Manager override", *pin)
     staff.sees("plain", "BALANCE TRANSFER")
     till.present("third")

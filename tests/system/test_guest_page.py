@@ -14,6 +14,7 @@ from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, claim_key
 from tests.support.backends.webhook import write_certificate
 from tests.support.browser.chromium import Chromium
+from tests.support.browser.forms import Visitor
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
 from tests.support.paths import TREE
@@ -65,27 +66,6 @@ def request(port, method, path, body=None, **headers):
         return connection.getresponse().status
 
 
-class Phone:
-    def __init__(self, page):
-        self.page = page
-
-    def sees(self, text):
-        self.page.until(f"!window.isLeaving && document.readyState === 'complete' && {self._shows(text)}")
-        assert self.page.run("document.documentElement.scrollWidth") <= 390
-
-    def _shows(self, text):
-        return f"document.body.innerText.includes({text!r})"
-
-    def do(self, script):
-        """Run a script that leaves the page. The delay lets the driver respond first."""
-        self.page.run(f"window.isLeaving = true; void setTimeout(() => {{ {script} }})")
-
-    def click(self, selector, **fields):
-        for name, value in fields.items():
-            self.page.run(f"document.getElementById({name!r}).value = {value!r}")
-        self.do(f"document.querySelector({selector!r}).click()")
-
-
 @pytest.mark.full
 def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, require_program, monkeypatch):
     with ExitStack() as stack:
@@ -101,7 +81,7 @@ def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, requir
         options = ("--ignore-certificate-errors", "--accept-lang=en")
         browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile", *options))
 
-        phone = Phone(browser.open(link, 390, 844))
+        phone = Visitor(browser.open(link, 390, 844))
         phone.sees("2 × Beer 0.4")
         for account in (OTHER_IBAN, IBAN):
             phone.click("#claim button", name="Jörg Müßig", account=account)
@@ -135,7 +115,7 @@ def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, requir
         guesses = (request(port, "POST", "/", "code=0", x_forwarded_for=f"192.0.2.{n}") for n in range(250))
         assert next(n for n, status in enumerate(guesses) if status == 429) >= FAILURES_IN_A_BURST
         code = link.rpartition("-")[2]
-        assert request(port, "GET", f"/%23{code}?{code}", referer=link) == 404
+        assert request(port, "GET", f"/%23{code}?{code}", referer=link) == 302
         assert request(port, "POST", f"/?{code}", content_length="20000") == 413
         program.process.terminate()
         assert program.wait() == 0

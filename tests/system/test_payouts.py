@@ -11,69 +11,22 @@ from mesh.shell.service.night import open_holdings
 from tests.support.night.commands import night
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import (
-    HOST,
-    Reader,
-    create_office,
-    enrol,
-    load_bootstrap_bundle,
-    peer_option,
-    port_of,
-    start_gateway,
-    start_settlement,
     stop,
 )
-from tests.support.processes.payouts import DEBTOR, PageVisitor, audit, execute, start_guest_page
+from tests.support.processes.payouts import (
+    DEBTOR,
+    PAYOUTS,
+    Festival,
+    PageVisitor,
+    audit,
+    execute,
+    tap,
+)
 from tests.support.processes.programs import eventually, run, run_ok, unwrap
 from tests.support.processes.readers import clone
 
-PAYOUTS = TAPMESH, "payouts"
 ANN, BOB, BOB_CLOSED = "DE89370400440532013000", "FR1420041010050500013M02606", "NL91ABNA0417164300"
 CEM, DEB = "AT611904300234573201", "000123456789"
-
-
-class Festival:
-    def __init__(self, directory, stack):
-        self.directory, self.office = directory, create_office(directory / "event")
-        self.ledger, self.gate = enrol(self.office, "Ledger", "settlement"), enrol(self.office, "Gate", "gateway")
-        self.till = Reader(enrol(self.office, "Till", "reader", "till"), stack)
-        self.bar = Reader(enrol(self.office, "Bar", "reader", "till"), stack)
-        load_bootstrap_bundle(self.office, self.gate, self.till.directory, self.bar.directory)
-        service = stack.enter_context(start_settlement(self.ledger))
-        self.ledger_option = f"--ledger=https://{HOST}:{port_of(service)}"
-        self.peer = peer_option(stack.enter_context(start_gateway(self.gate, port_of(service))))
-
-    def open_page(self, stack):
-        stack.enter_context(start_guest_page(self))
-        run_ok(TAPMESH, "venue", "edit", "--guest-page", f"http://{HOST}:{self.page_port}/", "--venue", self.office)
-
-    def options(self):
-        return "--venue", self.office, "--no-mdns", "--interface", HOST, self.peer
-
-    def at_office(self, *words):
-        return run_ok(TAPMESH, *words, *self.options())
-
-    def payouts(self, *words):
-        return json.loads(run_ok(*PAYOUTS, *words, "--json", *self.options()))
-
-    def import_claims(self, *rows):
-        path = self.directory / "claims.csv"
-        path.write_text("\r\n".join(["Armband;Kontoinhaber;IBAN;BIC;Anschrift;Spende", *rows]), "cp1252")
-        return run_ok(*PAYOUTS, "import", path, "--venue", self.office)
-
-    def export(self, run_id, out, *options):
-        return self.payouts("export", run_id, self.ledger_option, *DEBTOR, "--out", self.directory / out, *options)
-
-    def close(self, reader):
-        reader.request("close", "closed")
-
-    def wait_until_complete(self):
-        eventually(lambda: night(self.gate)["is_complete"])
-
-
-def tap(reader, order, image):
-    outcome = reader.tap(order, image)
-    assert outcome["event"] == "green", outcome
-    return outcome.get("wristband")
 
 
 def trade(festival):

@@ -20,8 +20,8 @@ GUESSES_PER_CODE_MIN: Final = 1_000_000
 """At the guest page's limit on attempts, one address needs over two months for this many."""
 _COLUMNS: Final = ("uid", "code")
 _UID_BYTES: Final = 7
-_NXP: Final = 0x04
-"""The first byte of the UID of every supported chip. It reveals the byte order."""
+_MANUFACTURERS: Final = (0x04, 0x02)
+"""The first byte of the UID of every supported chip, and of an emulated one. It reveals the byte order."""
 _CODE_CHARS: Final = range(5, 65)
 _ALPHABETS: Final = (string.digits, "0123456789ABCDEF", "01ABCDEFGHJKMNPQRSTUVWXYZ")
 _ALPHANUMERIC: Final = 33
@@ -86,7 +86,7 @@ def _read_uid(text: str, notation: str) -> bytes | None:
         uid = _NOTATIONS[notation](digits) if _UID_BYTES * 2 - 2 <= len(digits) <= _UID_BYTES * 3 else b""
     except (ValueError, OverflowError):
         return None
-    return uid if len(uid) == _UID_BYTES and uid[0] == _NXP else None
+    return uid if len(uid) == _UID_BYTES and uid[0] in _MANUFACTURERS else None
 
 
 def _is_part_of(code: str, uid: bytes) -> bool:

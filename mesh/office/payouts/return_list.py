@@ -34,6 +34,7 @@ def read_returns(data: bytes, note: Note) -> list[str]:
         texts = sheet.texts(cells)
         bare = _BARE_ID.fullmatch("".join(texts["payment id"].split()))
         found = [bare[1]] if bare else _PAYMENT_ID.findall(texts["payment id"])
+        found = found or list(set(_PAYMENT_ID.findall(" ".join(cells))))  # Statements have several reference columns.
         if not found and total_subject(next(filter(str.strip, cells))) is not None:
             skipped.add(AS_TOTAL, line)
         elif len(found) != 1:

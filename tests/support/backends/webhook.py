@@ -22,6 +22,9 @@ def write_certificate(path: Path, *, host: str = "127.0.0.1", begins: timedelta 
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "shop")])
     now = datetime.now(UTC)
+    subject = (
+        x509.DNSName(host) if host[-1].isalpha() and ":" not in host else x509.IPAddress(ipaddress.ip_address(host))
+    )
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
@@ -30,7 +33,7 @@ def write_certificate(path: Path, *, host: str = "127.0.0.1", begins: timedelta 
         .serial_number(1)
         .not_valid_before(now + begins)
         .not_valid_after(now + begins + 2 * YEAR)
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(host))]), critical=False)
+        .add_extension(x509.SubjectAlternativeName([subject]), critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .sign(key, hashes.SHA256())
     )

@@ -130,6 +130,9 @@ class FakeBoard(Machine):
     def is_serving(self, directory):
         return bool(self.running)
 
+    def is_listening(self, endpoint):
+        return True
+
     def pause(self, seconds):
         pass
 

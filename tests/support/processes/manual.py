@@ -64,6 +64,13 @@ def blocks(text: str = MANUAL) -> list[Block]:
     return found
 
 
+def plain_commands(text: str) -> list[str]:
+    """Return the commands in the blocks without an info string, which a test of their own runs."""
+    return [
+        line for block in text.split("```")[1::2] for line in block.splitlines() if re.match("sudo |tapmesh ", line)
+    ]
+
+
 class Terminal:
     """A running command with line-based input and output."""
 

@@ -1,4 +1,4 @@
-"""The outside world of a test's festival: its guests' browsers, its bank and its auditor."""
+"""A small festival of real programs, and its outside world: its guests' browsers, its bank and its auditor."""
 
 import csv
 import json
@@ -17,16 +17,70 @@ from mesh.views.wristbands.number import find_wristband
 from tests.support.bank_files import pain001_schema
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import Guest, Html
+from tests.support.night.commands import night
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import (
     HOST,
     LISTEN,
+    Reader,
+    create_office,
+    enrol,
+    load_bootstrap_bundle,
+    peer_option,
     port_of,
+    start_gateway,
+    start_settlement,
 )
 from tests.support.processes.programs import Program, eventually, run_ok
 from tests.support.settlement.auditor import PROGRAM
 
+PAYOUTS = TAPMESH, "payouts"
 DEBTOR = ("--name", "Riverside e.V.", "--iban", "DE02120300000000202051")
+
+
+class Festival:
+    def __init__(self, directory, stack):
+        self.directory, self.office = directory, create_office(directory / "event")
+        self.ledger, self.gate = enrol(self.office, "Ledger", "settlement"), enrol(self.office, "Gate", "gateway")
+        self.till = Reader(enrol(self.office, "Till", "reader", "till"), stack)
+        self.bar = Reader(enrol(self.office, "Bar", "reader", "till"), stack)
+        load_bootstrap_bundle(self.office, self.gate, self.till.directory, self.bar.directory)
+        service = stack.enter_context(start_settlement(self.ledger))
+        self.ledger_option = f"--ledger=https://{HOST}:{port_of(service)}"
+        self.peer = peer_option(stack.enter_context(start_gateway(self.gate, port_of(service))))
+
+    def open_page(self, stack):
+        stack.enter_context(start_guest_page(self))
+        run_ok(TAPMESH, "venue", "edit", "--guest-page", f"http://{HOST}:{self.page_port}/", "--venue", self.office)
+
+    def options(self):
+        return "--venue", self.office, "--no-mdns", "--interface", HOST, self.peer
+
+    def at_office(self, *words):
+        return run_ok(TAPMESH, *words, *self.options())
+
+    def payouts(self, *words):
+        return json.loads(run_ok(*PAYOUTS, *words, "--json", *self.options()))
+
+    def import_claims(self, *rows):
+        path = self.directory / "claims.csv"
+        path.write_text("\r\n".join(["Armband;Kontoinhaber;IBAN;BIC;Anschrift;Spende", *rows]), "cp1252")
+        return run_ok(*PAYOUTS, "import", path, "--venue", self.office)
+
+    def export(self, run_id, out, *options):
+        return self.payouts("export", run_id, self.ledger_option, *DEBTOR, "--out", self.directory / out, *options)
+
+    def close(self, reader):
+        reader.request("close", "closed")
+
+    def wait_until_complete(self):
+        eventually(lambda: night(self.gate)["is_complete"])
+
+
+def tap(reader, order, image):
+    outcome = reader.tap(order, image)
+    assert outcome["event"] == "green", outcome
+    return outcome.get("wristband")
 
 
 class PageVisitor(Guest):

@@ -11,7 +11,7 @@ from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.cli import guest_page
 from gateway.guest_page.settings import read_page_settings
 from gateway.office.commands.venue import venue
-from mesh.core.access_code import access_link
+from mesh.core.access_code import access_link, printed_code_digest
 from mesh.errors import LocalError
 from mesh.office.payouts.guest_page import office_token
 from tests.support.factory import Wristband
@@ -106,6 +106,11 @@ def test_office_routes_need_the_token_and_valid_input(event, guest):
     assert office.request("GET", "/office/claims", after="9" * 30).status == 400
     assert office.request("POST", "/office/erase", b'{"ids": [1]}').status == 400
     assert office.request("GET", "/office/erase").status == 405
+    bad_row = b'{"name": "codes", "version": "", "rows": ["0:1"], "is_last": true}'
+    assert (guest.request("POST", "/office/list").status, office.request("POST", "/office/list", bad_row).status) == (
+        401,
+        400,
+    )
 
 
 def test_settings_file_is_private_and_has_no_secret_of_the_office(event):
@@ -149,3 +154,38 @@ def test_address_is_normalised_and_can_be_removed(tmp_path):
     assert "Not published yet" not in edit("https://example.org/balance/"), "the same address is no change"
     assert "needs an HTTPS address" in edit("http://example.org")
     assert "Guest page" not in edit("")
+
+
+def test_genuine_codes_lock_nobody_out_before_their_top_ups_arrive(event, guest):
+    for number in range(10, 10 + 2 * FAILURES_IN_A_BURST):
+        band = Wristband(event.venue, number)
+        scanned = guest.post({"number": access_link(None, event.settings.access_key, band.card)})
+        assert scanned.status == 404 and "Your code is right" in scanned.text
+        typed = guest.sign_in(band)
+    assert typed.status == 429, "numbers cannot be searched without limit"
+    assert guest.sign_in().status == 200
+
+
+def test_qr_code_and_reloading_work_during_a_lockout(event, guest):
+    while guest.post({"code": "guess"}).status != 429:
+        pass
+    assert guest.post({"number": access_link(None, event.settings.access_key, event.band.card)}).status == 200
+
+
+def test_printed_code_is_subject_to_the_limit_and_never_counts(event, guest):
+    assert "printed" not in guest.request("GET").forms
+    cards = {"K7M2-XW4Q-9B": event.band.card, "3TPA8ZC5HD": bytes(8)}
+    rows = [(printed_code_digest(event.settings.access_key, code), b"keyed id" + card) for code, card in cards.items()]
+    event.site.store.add_to_list("codes", "1", rows, is_last=True)
+    guest.request("GET")
+    assert "37.00" in guest.submit("printed", code=" k7m2 xw4q 9b").text
+    assert {guest.post({"code": "3TPA8ZC5HD"}).status for _ in range(FAILURES_IN_A_BURST + 1)} == {404}
+    assert guest.post({"number": "https://example.org/#K7M2XW4Q9B"}).status == 200
+    assert guest.post({"number": "0000-0000", "code": "K7M2XW4Q9B"}).status == 403, "that would bypass the limit"
+    statuses = [guest.post({"code": "AAAAAAAAAAAAAAAAAA"}).status for _ in range(FAILURES_IN_A_BURST + 1)]
+    assert statuses == [403] * FAILURES_IN_A_BURST + [429] and guest.post({"code": "K7M2XW4Q9B"}).status == 429
+
+
+def test_link_with_an_encoded_fragment_is_redirected(guest):
+    response = guest.request("GET", "/%233f9a-7K2M%0D%0A//x").response
+    assert (response.status, response.headers["location"]) == (302, "./#3f9a-7K2Mx")

@@ -3,14 +3,20 @@
 import pytest
 
 from gateway.guest_page import office_api
+from mesh.core.kinds import Role
 from mesh.entries.bank_payout import ReversalReason
 from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
 from mesh.office.payouts import guest_page as client_module
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, GuestPageError, claim_key
+from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payee import Payee
+from mesh.office.payouts.planning import REASON_TEXTS, HeldBack
+from mesh.office.payouts.selection import StoredClaim
 from mesh.shell.identity.authority import create_authority
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
+
+HOLDS_FROM_THE_LEDGER = {"blocked", "double_reissue", "missing_taps", "replaced_wristband", "undecided_charge"}
 
 
 def stored_bytes(event):
@@ -142,3 +148,45 @@ def test_office_fetches_in_pages_and_erases_for_real(event, guest, monkeypatch):
         with pytest.raises(GuestPageError, match="does not accept this office"):
             GuestPageClient(create_authority(event.directory / "other", "Other"), address).erase_claims([claims[2].id])
     assert [sealed[40:72] in stored_bytes(event) for sealed in fetched.values()] == [False, False, True]
+
+
+def test_form_asks_for_the_latin_spelling_and_seals_the_email_address(event, guest):
+    guest.sign_in()
+    assert "Latin letters, as the bank spells it" in guest.submit("claim", name="王伟", account=IBAN).text
+    assert "email address is not valid" in guest.submit("claim", name="Wei Wang", email="wei").text
+    assert "wei@example.org" in guest.submit("claim", email="wei@example.org").text
+    guest.submit("confirm", step="confirm")
+    assert event.claims()[0].email == "wei@example.org" and b"example.org" not in stored_bytes(event)
+
+
+@pytest.mark.parametrize("reason", sorted(set(REASON_TEXTS) - HOLDS_FROM_THE_LEDGER))
+def test_no_transfer_is_promised_for_what_the_office_holds_back(event, guest, reason):
+    assert "will be transferred" in guest.claim().text
+    holds = encode_holds(
+        [HeldBack(event.band.card, 12_00, (reason,))], [StoredClaim(event.claims()[0], from_page=True)]
+    )
+    event.site.store.add_to_list("holds", "1", holds.items(), is_last=True)
+    assert "EUR 12.00 is held back" in guest.sign_in().text
+    assert ("will be transferred" in guest.page.text) == (reason in {"overcharged", "unfinished_top_up", "expired"})
+    assert ("held back" not in guest.claim().text) == (reason in {"name_not_latin", "invalid_account"})
+
+
+def test_missing_taps_are_shown_as_a_hold_until_they_arrive(event, guest):
+    event.band.sell(late := event.open(event.venue.device("Far bar", Role.READER)), 2_00)
+    event.band.sell(event.bar, 1_00)
+    event.upload(without=[late])
+    assert "has not been confirmed yet" in guest.claim().text and "will be transferred" not in guest.page.text
+    event.upload()
+    assert "will be transferred" in guest.sign_in().text and "held back" not in guest.page.text
+
+
+def test_interrupted_list_keeps_the_old_rows_and_is_sent_again(event, monkeypatch):
+    rows, store = {bytes([number]) * 16: bytes(16) for number in range(250)}, event.site.store
+    store.add_to_list("codes", "old", [(b"old", b"row")], is_last=True)
+    store.add_to_list("codes", "new", [(b"new", b"row")], is_last=False)
+    assert (store.list_version("codes"), store.look_up("codes", b"old")) == (None, b"row")
+    with serving(event.server) as address:
+        GuestPageClient(event.authority, address).send_list("codes", rows)
+        monkeypatch.delitem(office_api.OFFICE_ROUTES, "/office/list")  # As on a page of an earlier version.
+        GuestPageClient(event.authority, address).send_holds({})
+    assert {key: value for key in (*rows, b"old", b"new") if (value := store.look_up("codes", key))} == rows

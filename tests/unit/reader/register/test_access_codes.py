@@ -2,17 +2,19 @@
 
 import random
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import pytest
 
 from mesh.core.access_code import access_code, derive_access_key
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import LocalError
 from mesh.shell.devices.device import open_device
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.views.config.override_pin import new_override_pin
 from mesh.views.wristbands.number import wristband_number
-from reader.register.access_codes import show_access_code
+from reader.orders.operations import BALANCE_SYNC, OPERATIONS
+from reader.register.access_codes import guest_link_panel, show_access_code
 from reader.register.reissue import parse_account_command
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
@@ -20,16 +22,16 @@ from reader.wristbands.statement import MiniStatement
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
 
-MAC_KEY = b"m" * 16
+MAC_KEY, PAGE = b"m" * 16, "https://example.org/"
 PIN, STORED_PIN = new_override_pin(random.Random(1).randbytes)
 
 
 @asynccontextmanager
-async def open_till(directory, card_key_id=bytes(16), override_pin=STORED_PIN):
+async def open_till(directory, card_key_id=bytes(16), override_pin=STORED_PIN, **more):
     """Yield a till, a wristband with 20.00, and its access code."""
     venue = Venue()
     till, office = venue.device("Entrance", Role.TILL), LogWriter(venue.device("Office", Role.MANAGER), Lane.CONTROL)
-    settings = {"card_key_id": card_key_id, "override_pin": override_pin}
+    settings = {"card_key_id": card_key_id, "override_pin": override_pin, **more}
     fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, venue.root.venue_id[:4], bytes(16), **settings)
     office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
     other, band = LogWriter(venue.device("Gate", Role.TILL)), Wristband(venue, 1)
@@ -105,3 +107,20 @@ async def test_replacement_needs_the_code_or_a_recorded_override(tmp_path):
         await parse_account_command(f"reissue {number} override {PIN}", device, None, signer=lambda: 7)
         ((*_, override),) = overrides.all()
         assert (override.wristband, override.amount_minor, override.cashier) == (band.card, 2000, 7)
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_shown"),
+    [({"guest_page": PAGE}, True), ({"guest_page": PAGE, "printed_codes": True}, False), ({}, False)],
+)
+async def test_link_follows_a_first_top_up_or_a_replacement_unless_codes_are_printed(tmp_path, settings, is_shown):
+    async with open_till(tmp_path, **settings) as (device, band, _):
+
+        def has_link(operation, amount_minor, info=None):
+            info = info or OPERATIONS[operation]
+            tap = SimpleNamespace(operation=operation, amount_minor=amount_minor, card=band.card, info=info)
+            return guest_link_panel(device, SimpleNamespace(intent=tap, balance_minor=2000)) is not None
+
+        assert {has_link(one, 2000) for one in (Operation.ISSUE, Operation.TOP_UP, Operation.REISSUE)} == {is_shown}
+        assert not (has_link(Operation.TOP_UP, 500) or has_link(Operation.SALE, 2000))
+        assert not has_link(Operation.REISSUE, 2000, BALANCE_SYNC)

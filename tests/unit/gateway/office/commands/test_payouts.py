@@ -1,6 +1,5 @@
 """`tapmesh payouts` on a real event directory, guest page and ledger. Only the network between them is left out."""
 
-import shutil
 import sqlite3
 import subprocess
 from contextlib import closing
@@ -11,55 +10,21 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.office.commands import payouts as cli
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
 from mesh.core.kinds import Kind, Role
 from mesh.entries.bank_payout import ReversalReason
 from mesh.entries.night_mark import SignOff, SignOffType
 from mesh.office.cases import record_charge
-from mesh.office.payouts.directory import DirectoryOffice, LedgerOrigin
+from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.registry_recovery import confirm_moved
 from mesh.shell.service.night import open_holdings
 from mesh.views.night.assemble import night_report
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
-from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, GuestEvent, create_office, serving
+from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
-from tests.support.payout_desk import Desk
-
-
-@pytest.fixture(scope="module")
-def new_office(tmp_path_factory):
-    return create_office(tmp_path_factory.mktemp("payouts") / "event")
-
-
-@pytest.fixture
-def desk(tmp_path, new_office, monkeypatch):
-    venue = shutil.copytree(new_office[0], tmp_path / "event")
-    shutil.rmtree(venue / "authority/here")
-    with GuestEvent(tmp_path, (venue, new_office[1])) as event:
-        desk = Desk(event)
-        reached = SimpleNamespace(reached=["Gate"], summary="Published.", warnings=[])
-        for name in ("fetch_entries", "sync_with_devices"):
-            monkeypatch.setattr(cli, name, lambda *arguments, **options: reached)
-        monkeypatch.setattr(
-            cli,
-            "connect_office",
-            lambda venue, *_, mdns: DirectoryOffice(
-                venue, lambda: None, desk.ledger_heads, lambda: LedgerOrigin(event.ledger.epoch)
-            ),
-        )
-        yield desk
-
-
-@pytest.fixture
-def ended(desk, monkeypatch):
-    """The ledger is not an enrolled device here, so the night needs no acknowledgements."""
-    desk.receive_logs()
-    monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
-    return desk
 
 
 def test_a_run_is_not_signed_before_the_event_is_over(desk):

@@ -4,24 +4,25 @@ from dataclasses import replace
 
 import pytest
 
+from mesh.core.codec import decode_array
 from mesh.limits import PAYEE_ADDRESS_CHARS_MAX, PAYEE_NAME_CHARS_MAX, SEALED_CLAIM_BYTES_MAX
-from mesh.office.payouts.claim import BadClaim, Claim, ClaimKey, seal_claim, without_corrected
-from mesh.office.payouts.payee import BadPayee, Payee, make_payee
+from mesh.office.payouts.claim import BadClaim, Claim, ClaimKey, encode_claim, seal_claim, without_corrected
+from mesh.office.payouts.payee import BadPayee, Payee, make_payee, parse_email
 
 IBAN = "DE89370400440532013000"
 KEY = ClaimKey(bytes(32))
 CLAIM = Claim(b"a" * 16, b"w" * 8, 1000, make_payee("Jörg Müßig", IBAN))
-LONGEST = make_payee("𠮷" * PAYEE_NAME_CHARS_MAX, "1" * 34, "BOFAUS3NXXX", "𠮷" * PAYEE_ADDRESS_CHARS_MAX)
+LONGEST = make_payee("𠮷" * PAYEE_NAME_CHARS_MAX, "11-" * 16 + "11", "BOFAUS3NXXX", "𠮷" * PAYEE_ADDRESS_CHARS_MAX)
 
 
 @pytest.mark.parametrize("payee", [CLAIM.payee, None, LONGEST])
 def test_only_the_office_opens_a_claim(payee):
-    claim = replace(CLAIM, payee=payee, corrects=b"b" * 16, contested=True)
+    claim = replace(CLAIM, payee=payee, corrects=b"b" * 16, contested=True, email="a" * 242 + "@example.org")
     sealed = seal_claim(claim, KEY.public_key, b"s" * 32)
     assert ClaimKey(bytes(32)).open(sealed) == claim
     assert len(sealed) <= SEALED_CLAIM_BYTES_MAX
     assert IBAN.encode() not in sealed
-    assert IBAN not in repr(claim)
+    assert IBAN not in repr(claim) and "example.org" not in repr(claim)
     with pytest.raises(BadClaim, match="another event"):
         ClaimKey(b"x" * 32).open(sealed)
 
@@ -72,9 +73,59 @@ def test_account_outside_sepa(account, bic, country):
         (("A", "0532013000", "COBADEFF", "Street"), "account"),
         (("A", "TR330006100519786457841326"), "bic"),
         (("A", "12345", "BOFAUS3N"), "address"),
+        (("王伟", IBAN), "name"),
+        (("Ευάγγελος", IBAN), "name"),
     ],
 )
 def test_bad_details_name_the_field(details, field):
     with pytest.raises(BadPayee) as raised:
         make_payee(*details)
     assert raised.value.field == field
+
+
+@pytest.mark.parametrize(
+    "account",
+    [
+        *("1,23457E+11", "1.23457e11", "123457E11", "123456789.00", "1234567,0", "123,456,789", "2031-07-04"),
+        *(
+            "04.07.2031",
+            "XXXX1234",
+            "****1234",
+            "see email",
+            "ann1234@example.org",
+            "+1 555 0100",
+            "00000000",
+            "ACC 12",
+        ),
+    ],
+)
+def test_what_cannot_be_an_account_is_refused(account):
+    with pytest.raises(BadPayee) as raised:
+        make_payee("Deb Lee", account, "CHASUS33", "1 Main St")
+    assert raised.value.field == "account"
+
+
+@pytest.mark.parametrize(
+    "account", ["021000021/000123456789", "021000021 000123456789", "12-3456-7890123-00", "BSB: 062-000, ACC: 12345678"]
+)
+def test_separators_are_kept_but_do_not_make_another_payee(account):
+    payee, joined = (
+        make_payee("Deb", text, "CHASUS33", "1 Main St") for text in (account, "".join(filter(str.isalnum, account)))
+    )
+    assert payee.account == account and payee.canonical() == joined
+
+
+def test_claim_that_an_earlier_version_accepted_still_opens():
+    claim = replace(CLAIM, payee=Payee("王伟", IBAN))
+    assert KEY.open(seal_claim(claim, KEY.public_key, b"s" * 32)) == claim
+
+
+def test_only_a_claim_with_an_email_address_needs_a_newer_office():
+    encoded = (encode_claim(replace(CLAIM, email=email)) for email in ("", "a@example.org"))
+    assert [decode_array(data, bytes_max=1000)[0] for data in encoded] == [1, 2]
+
+
+@pytest.mark.parametrize("text", ["ann", "ann@example", "a@b.org, c@d.org", "a@b.org\nBcc: c", "a" * 250 + "@b.org"])
+def test_bad_email_address(text):
+    with pytest.raises(BadPayee):
+        parse_email(text)

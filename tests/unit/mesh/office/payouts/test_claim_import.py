@@ -3,14 +3,16 @@ import pytest
 from mesh.office.payouts.claim_import import BadClaimList, WristbandIndex, read_claims
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.payee import Payee
+from tests.support.workbooks import with_rows
 
 IBAN = "DE89370400440532013000"
 ANN, TWIN, OTHER_TWIN = map(bytes.fromhex, ("3f9a77c200000001", "aaaabbbb00000001", "aaaabbbb00000002"))
 CLEAN = f"wristband,account holder,iban\n3f9a-77c2,Jörg Müßig,{IBAN}\n"
 
 
-def read(text, encoding="utf-8", time_ms=1, seed=bytes(32)):
-    return read_claims(text.encode(encoding), WristbandIndex((ANN, TWIN, OTHER_TWIN)), Commitments(seed), time_ms)
+def read(text, encoding="utf-8", time_ms=1, seed=bytes(32), **options):
+    data = text if isinstance(text, bytes) else text.encode(encoding)
+    return read_claims(data, WristbandIndex((ANN, TWIN, OTHER_TWIN)), Commitments(seed), time_ms, **options)
 
 
 @pytest.mark.parametrize(
@@ -72,3 +74,68 @@ def test_every_bad_row_is_reported_by_line_without_its_bank_details():
 def test_a_list_without_accounts_is_refused(text, cause):
     with pytest.raises(BadClaimList, match=cause):
         read(text)
+
+
+@pytest.mark.parametrize(
+    ("headings", "cells"),
+    [
+        ("Name;Name des Kontoinhabers", "Kid;Jörg Müßig"),
+        ("Your name;Account holder's full name", "Kid;Jörg Müßig"),
+        ("Nom;Nom du titulaire du compte;Nom de la banque", "Kid;Jörg Müßig;BNP"),
+        ("Vorname;Nachname;Kontoinhaber (falls abweichend)", "Kid;Berg;Jörg Müßig"),
+        ("Name;Vorname des Kontoinhabers;Nachname des Kontoinhabers", "Kid;Jörg;Müßig"),
+        ("Nom;Prénom du titulaire;Nom du titulaire", "Kid;Jörg;Müßig"),
+        ("Name;Name on the bank account;Anschrift des Kontoinhabers", "Kid;Jörg Müßig;Weg 1"),
+        ("Ticket holder name;Payee", "Kid;Jörg Müßig"),
+        ("Dein Name;Bankname", "Jörg Müßig;DKB"),
+        ("Vor- und Nachname", "Jörg Müßig"),
+    ],
+)
+def test_the_holder_is_found_beside_other_names(headings, cells):
+    (claim,) = read(f"wristband;iban;{headings}\n3f9a-77c2;{IBAN};{cells}")
+    assert claim.payee == Payee("Jörg Müßig", IBAN)
+
+
+@pytest.mark.parametrize(
+    "headings",
+    [
+        "Name;Name laut Bank",
+        "Name;Name of parent",
+        "Guest name;Full name",
+        "Name;I am the account holder",
+        "Kontoinhaber;Name des Empfängers",
+        "Vorname;Guest name",
+    ],
+)
+def test_two_columns_that_could_be_the_holder_are_named(headings):
+    with pytest.raises(BadClaimList) as error:
+        read(f"wristband;iban;{headings}\n3f9a-77c2;{IBAN};Kid;Jörg Müßig")
+    assert all(repr(heading) in str(error.value) for heading in headings.split(";"))
+
+
+def test_the_guests_name_does_not_fill_an_empty_cell_of_the_holder():
+    with pytest.raises(BadClaimList, match="holder's name is required"):
+        read(f"Armband;IBAN;Vorname;Nachname;Kontoinhaber\n3f9a-77c2;{IBAN};Kid;Berg;")
+
+
+def test_a_workbooks_number_is_read_whole_or_refused():
+    def read_account(number):
+        rows = [["wristband", "name", "iban", "bic", "address"], ["3f9a-77c2", "Deb", number, "CHASUS33", "1 Main St"]]
+        return read(with_rows(*rows))[0].payee.account
+
+    assert read_account(123456789012345) == "123456789012345"
+    with pytest.raises(BadClaimList, match="keeps only 15 digits"):
+        read_account(12345678901234567)
+
+
+def test_an_invalid_email_address_is_noted_and_does_not_stop_the_import():
+    notes, rows = [], f"3f9a-77c2,Ann,{IBAN},ann@example.org\n{TWIN.hex()},Bob,{IBAN},n/a"
+    claims = read(f"wristband,account holder,iban,email\n{rows}", note=notes.append)
+    assert [claim.email for claim in claims] == ["ann@example.org", ""] and "line 3" in notes[-1]
+
+
+def test_a_row_that_was_paid_under_earlier_rules_can_be_imported_again():
+    text = f"wristband,name,iban\n3f9a-77c2,Νίκος,{IBAN}"
+    with pytest.raises(BadClaimList, match="Latin letters"):
+        read(text)
+    assert read(text, was_accepted=lambda claim: True)[0].payee.name == "Νίκος"

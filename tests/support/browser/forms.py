@@ -1,0 +1,38 @@
+"""Someone who fills in the forms of a server-rendered page in a real browser."""
+
+from pathlib import Path
+
+
+class Visitor:
+    def __init__(self, page):
+        self.page = page
+
+    def sees(self, text):
+        self.page.until(f"!window.isLeaving && document.readyState === 'complete' && {self._shows(text)}")
+        assert self.page.run("document.documentElement.scrollWidth <= innerWidth")
+
+    def _shows(self, text):
+        return f"document.body.innerText.includes({text!r})"
+
+    def do(self, script):
+        """Run a script that leaves the page. The delay lets the driver respond first."""
+        self.page.run(f"window.isLeaving = true; void setTimeout(() => {{ {script} }})")
+
+    def click(self, selector, **fields):
+        for name, value in fields.items():
+            self.page.run(f"document.getElementById({name!r}).value = {value!r}")
+        self.do(f"document.querySelector({selector!r}).click()")
+
+    def submit(self, action, **fields):
+        """Fill in and send the last form with this action that has these fields. A `Path` is uploaded."""
+        has_fields = "".join(f":has([name={name}])" for name in fields)
+        form = f"[...document.querySelectorAll('form[action=\"{action}\"]{has_fields}')].at(-1)"
+        self.page.run(f"void Object.assign({form}.closest('details') ?? {{}}, {{open: true}})")
+        for name, value in fields.items():
+            control = f"{form}.elements[{name!r}]"
+            if isinstance(value, Path):
+                found = self.page.call("Runtime.evaluate", expression=control)["result"]["objectId"]
+                self.page.call("DOM.setFileInputFiles", files=[str(value)], objectId=found)
+            else:
+                self.page.run(f"{control}.checked = true" if value is True else f"{control}.value = {value!r}")
+        self.do(f"{form}.querySelector('button').click()")

@@ -1,0 +1,155 @@
+"""`tapmesh payouts` and what banks do: limits, required details, rejected files and returned transfers."""
+
+import csv
+import json
+from dataclasses import replace
+from functools import partial
+from unittest.mock import Mock
+
+import pytest
+
+from mesh.errors import StorageError
+from mesh.office.payouts import directory, release
+from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.payee import Payee
+from tests.support.guest_page import IBAN, OTHER_IBAN
+from tests.support.processes.payouts import execute
+
+BRITISH, AMERICAN = "GB29NWBK60161331926819", "021000021/000123456789"
+HEADER = "wristband;account holder;iban;bic;address;donation;email"
+ADDRESS = "--street=Uferweg", "--postcode=10115", "--town=Berlin", "--country=DE"
+
+
+@pytest.fixture
+def bands(desk, monkeypatch):
+    """Four wristbands with 10.00, 20.00, 30.00 and 40.00, after the event."""
+    cards = [desk.event.issue(10 + number, number * 10_00).card.hex() for number in range(1, 5)]
+    desk.receive_logs()
+    monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
+    monkeypatch.setattr("mesh.office.manager.collect_closed_devices", lambda: None)  # Slow in pytest.
+    desk.run("payer", "--name=Fest", f"--iban={OTHER_IBAN}")
+    return cards
+
+
+def claim(desk, bands, *rows, options=()):
+    path = desk.venue.with_name("claims.csv")
+    path.write_text("\n".join([HEADER, *map(";".join, zip(bands, rows, strict=False))]), "utf-8")
+    return desk.run("import", path, *options)
+
+
+def export(desk, *words, out="bank", code=0):
+    return desk.run("export", "--ledger=https://127.0.0.1:1", "--out", desk.venue.with_name(out), *words, code=code)
+
+
+def paid(desk, out="bank"):
+    return sorted(execute(desk.venue.with_name(out)).values())
+
+
+def contents(desk, out):
+    return {path.name: path.read_bytes() for path in desk.venue.with_name(out).glob("*.[xc][ms][lv]")}
+
+
+def test_limits_leave_the_rest_for_the_next_run(desk, bands):
+    claim(desk, bands, f"Ann;{IBAN}", f"Bob;{IBAN}", f"Cem;{IBAN}", ";;;;yes")
+    plan = desk.json("run", "--max-total=25,00")
+    assert [(one["amount_minor"], one["reasons"]) for one in plan["held_back"]] == [(30_00, ["above_limit"])]
+    assert (len(plan["payments"]), plan["deferred"]["count"]) == (2, 1), "one transfer, and the donation"
+    assert "must be above zero" in desk.run("run", "--max-total=0", code=2)
+    assert "Left for the next run: 1 transfer" in desk.run("run", "--sign", "--max-transfers=2")
+    assert len(desk.json("run", "--sign", "--max-transfers=2")["payments"]) == 1
+    assert "add --all" in export(desk, code=2)
+    export(desk, "--all")
+    assert paid(desk) == [(IBAN, 10_00), (IBAN, 20_00), (IBAN, 30_00)]
+    assert sorted(file.count(b"<CdtTrfTxInf>") for file in contents(desk, "bank").values()) == [1, 2]
+    assert "no signed run awaits" in export(desk, "--all", code=2)
+
+
+@pytest.mark.full
+def test_interrupted_export_of_all_runs_is_finished_by_repeating_it(desk, bands, monkeypatch):
+    claim(desk, bands, *[f"Ann;{IBAN}"] * 4)
+    assert len(desk.json("run", "--sign", "--max-transfers=1", "--all")["runs"]) == 4
+    with monkeypatch.context() as patch:
+        patch.setattr(directory, "_write_bank_files", Mock(side_effect=StorageError("the disk is full")))
+        export(desk, "--all", code=4)
+    assert [run["is_repeat"] for run in json.loads(export(desk, "--all", "--json"))["runs"]] == [True] * 4
+    assert [cents for _, cents in paid(desk)] == [10_00, 20_00, 30_00, 40_00]
+    assert len(list(desk.venue.with_name("bank").glob("*.entries"))) == 1
+
+
+def test_rejected_file_is_cancelled_while_the_other_stays_paid(desk, bands):
+    claim(desk, bands, f"Ann;{IBAN}", f"Deb;{AMERICAN};CHASUS33;1 Main St", f"Eve;{AMERICAN}0;CHASUS33;2 Main St")
+    run = desk.json("run", "--sign")["run"]
+    assert "no XML file" in desk.run("cancel", run, "--not-submitted", "--file=xml", code=2)
+    export(desk, out="first")
+    (returned,) = (key for key, (_, cents) in execute(desk.venue.with_name("first")).items() if cents == 30_00)
+    desk.run("returned", returned)
+    assert "with --file" in desk.run("cancel", run, "--not-submitted", code=2)
+    assert "--not-submitted" in desk.run("cancel", run, "--file=xml", code=2)
+    assert "Cancelled 1 payout" in desk.run("cancel", run, "--not-submitted", "--file=XML")
+    export(desk, run, out="again")
+    assert contents(desk, "again") == {name: data for name, data in contents(desk, "first").items() if "csv" in name}
+    export(desk, desk.json("run", "--sign")["run"])
+    assert paid(desk) == [(IBAN, 10_00)] and (AMERICAN, 20_00) in paid(desk, "first")
+
+
+def test_missing_address_is_asked_for_and_a_later_payer_changes_no_released_file(desk, bands):
+    claim(desk, bands, f"Ann;{BRITISH}")
+    assert "with a new email address, BIC or separators: 1" in claim(desk, bands, f"Ann;{BRITISH};NWBKGB2L")
+    run = desk.json("run", "--sign")["run"]
+    assert "payer's address" in export(desk, code=2) and desk.json("list")["runs"][0]["states"]["pending"]["count"]
+    assert "Town Berlin" in desk.run("payer", *ADDRESS)
+    export(desk, "--name=Fest", f"--iban={OTHER_IBAN}")
+    (xml,) = contents(desk, "bank").values()
+    assert b"<TwnNm>Berlin</TwnNm>" in xml and b"NWBKGB2L" in xml
+    desk.run("payer", "--town=Bonn")
+    desk.run("payer", f"--iban={IBAN}")
+    claim(desk, bands, f"Ann;{BRITISH};BARCGB22")
+    export(desk, run, out="again")
+    assert contents(desk, "again") == contents(desk, "bank")
+    assert OTHER_IBAN.encode() not in (desk.venue / "claims.db").read_bytes()
+
+
+@pytest.mark.full
+def test_run_with_the_first_terms_is_exported_again_after_a_restore(desk, bands, monkeypatch):
+    rows = f"Νίκος;{BRITISH};NWBKGB2L", f"Deb;{AMERICAN};CHASUS33;1 Main St"
+    with monkeypatch.context() as earlier_version:
+        for module in ("claim_import", "planning"):
+            earlier_version.setattr(f"mesh.office.payouts.{module}.find_fault", lambda payee: None)
+        earlier_version.setattr(release, "require_complete", lambda *_: None)
+        earlier_version.setattr(release, "Terms", partial(release.Terms, version=1))
+        release.Terms.decode = release.Terms.func.decode
+        claim(desk, bands, *rows)
+        desk.run("run", "--sign")
+        export(desk)
+    (desk.venue / "claims.db").unlink()
+    desk.run("payer", "--name=Fest", f"--iban={OTHER_IBAN}", *ADDRESS, "--id=1")
+    claim(desk, bands, *rows)
+    export(desk, out="again")
+    files = b"".join(contents(desk, "again").values())
+    assert contents(desk, "again") == contents(desk, "bank") and b"Nikos" in files and b"021000021000123" in files
+
+
+def test_returns_are_read_from_a_list_and_their_guests_are_to_be_contacted(desk, bands, tmp_path):
+    preview = claim(desk, bands, f"Deb;{AMERICAN};CHASUS33;1 Main St", options=["--dry-run"])
+    assert f"Deb {AMERICAN} CHASUS33 1 Main St" in preview
+    claim(desk, bands, f"=Ann;{IBAN};;;;ann@example.org", f"Bob;{IBAN}", f"Cem;{IBAN}", f"Eve;{IBAN};;;;e@example.org")
+    with open_claims(desk.venue) as claims:
+        (eve,) = (one.claim for one in claims.store.load() if one.claim.payee.name == "Eve")
+        claims.add([replace(eve, payee=Payee("Ева", IBAN))])
+    desk.run("run", "--sign")
+    export(desk)
+    ids = {cents: key for key, (_, cents) in execute(tmp_path / "bank").items()}
+    (path := tmp_path / "returns.txt").write_text("\n".join(ids.values()), "ascii")
+    assert "this is every transfer of run" in desk.run("returned", "--from", path, "--dry-run")
+    path.write_text(f"{ids[10_00]}\n{'0' * 32}", "ascii")
+    assert "no payment has the id" in desk.run("returned", "--from", path, code=2)
+    path.write_text(f"{ids[10_00]}\n{ids[20_00]}\n{ids[10_00]}", "ascii")
+    assert "Returned transfers: 2, EUR 30.00" in desk.run("returned", "--from", path)
+    assert "Wrote 3 claims" in desk.run("contacts", "--out", tmp_path / "contacts.csv")
+    _, *rows = csv.reader((tmp_path / "contacts.csv").read_text("utf-8-sig").splitlines())
+    returned = "the transfer was returned, so the guest must claim again"
+    assert sorted(row[1:] for row in rows) == [
+        ["", "Bob", "20.00", "EUR", returned],
+        ["ann@example.org", "'=Ann", "10.00", "EUR", returned],
+        ["e@example.org", "Ева", "40.00", "EUR", "a SEPA transfer needs the holder's name in Latin letters"],
+    ]
