@@ -133,13 +133,15 @@ class Wording:
         else:
             headline = _("Claim received")
             text = _("The balance will be transferred after the event. Open this page again to see the progress.")
-        if not will_be_paid(claims):
-            text = _("It cannot be completed yet.")
         if claims.own is None:
             sent = _("Submitted from another browser on {time}. If that was not you, contact the organiser.")
         else:
             sent = _("Submitted on {time}.")
-        return Notice("plain", headline, sentences(text, sent.format(time=self._time(claim.time_ms))))
+        return Notice(
+            "plain",
+            headline,
+            sentences(text if will_be_paid(claims) else "", sent.format(time=self._time(claim.time_ms))),
+        )
 
     def _payout_notice(self, payout: SignedPayout) -> Notice:
         values = {"amount": self.currency.format(payout.body.amount_minor), "time": self._time(payout.changed_ms)}

@@ -71,7 +71,8 @@ def _export_step(runs: Sequence[Run], files: Collection[str]) -> Step:
         return Step(Status.AVAILABLE, f"Signed but not exported: {', '.join(pending)}.")
     if doubtful := [run.name for run in runs if run.in_state(PayoutState.IN_DOUBT)]:
         return Step(Status.CHECK, f"In doubt: {', '.join(doubtful)}. Compare with your bank statement.")
-    exported = [run.name for run in runs if run.in_state(PayoutState.RELEASED)]
-    if missing := [name for name in exported if not any(name in file for file in files)]:
+    exported = [run for run in runs if run.in_state(PayoutState.RELEASED)]
+    with_file = [run.name for run in exported if run.has_valid_file]
+    if missing := [name for name in with_file if not any(name in file for file in files)]:
         return Step(Status.CHECK, f"No files on this computer: {', '.join(missing)}.")
     return Step(Status.DONE, "Every signed run is exported.") if exported else Step(Status.WAITING, "Sign a run first.")

@@ -26,7 +26,7 @@ from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payer import complete_payers
 from mesh.office.payouts.planning import Plan, assume_posted, plan_run
 from mesh.office.payouts.procedure import Entries, Export, Heads, export_runs, sign_runs
-from mesh.office.payouts.release import Exporter, ExportOptions, is_cancelled
+from mesh.office.payouts.release import Exporter, ExportOptions
 from mesh.office.payouts.run_limits import RunLimits, apply_limits
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_run
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, open_authority
@@ -89,7 +89,8 @@ class DirectoryOffice:
             return plan, []
         open_authority(self.venue / AUTHORITY_DIRECTORY).require_up_to_date()
         self.append(posted)
-        sign_runs(self, plan, claims.commitments, run_ids := [secrets.token_bytes(ID_BYTES) for _ in plan.runs])
+        run_ids = sorted(secrets.token_bytes(ID_BYTES) for _ in plan.runs)  # Runs of the same time are listed by id.
+        sign_runs(self, plan, claims.commitments, run_ids)
         return plan, run_ids
 
     def export(
@@ -125,7 +126,7 @@ class DirectoryOffice:
             runs = [
                 run
                 for run in runs
-                if (run.id in begun and not is_cancelled(run))
+                if (run.id in begun and not run.is_cancelled)
                 or (run.in_state(PayoutState.PENDING) and not run.releases)
             ]
         if not runs:

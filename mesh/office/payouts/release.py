@@ -258,7 +258,7 @@ def _released_payouts(run: Run) -> list[SignedPayout]:
     release = run.releases[0].body
     listed = {reference.id for one in run.releases for reference in one.body.payouts}
     payouts = [payout for payout in run.payouts if payout.id in listed]
-    if is_cancelled(run):
+    if run.is_cancelled:
         raise PayoutRefused(f"run {run.name} was cancelled, so its files must not be submitted. {_NO_FILE}")
     if len({(one.body.digest, one.body.count) for one in run.releases}) > 1:
         raise PayoutRefused(
@@ -276,14 +276,6 @@ def _released_payouts(run: Run) -> list[SignedPayout]:
             f"{run.name}'. If your bank has no such file, run '{withdrawal_command(run.id)}'. {_NO_FILE}"
         )
     return payouts
-
-
-def is_cancelled(run: Run) -> bool:
-    """Return True if a run has cancelled payouts, and nothing left to export."""
-    if not run.releases:
-        return all(payout.state is PayoutState.CANCELLED for payout in run.payouts)
-    has_file = any(run.in_file(suffix) and not run.is_file_cancelled(suffix) for suffix in FILE_METHODS)
-    return not has_file and any(payout.was_released for payout in run.in_state(PayoutState.CANCELLED))
 
 
 def _require_no_rivals(views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> None:

@@ -54,6 +54,18 @@ class Run:
         """Return True if this file must never be submitted."""
         return any(payout.state is PayoutState.CANCELLED for payout in self.in_file(suffix))
 
+    @property
+    def has_valid_file(self) -> bool:
+        return any(self.in_file(suffix) and not self.is_file_cancelled(suffix) for suffix in FILE_METHODS)
+
+    @property
+    def is_cancelled(self) -> bool:
+        """True if cancellations have left nothing to export."""
+        cancelled = self.in_state(PayoutState.CANCELLED)
+        if not self.releases:
+            return len(cancelled) == len(self.payouts)
+        return not self.has_valid_file and any(payout.was_released for payout in cancelled)
+
 
 def short_id(identifier: bytes) -> str:
     return identifier.hex()[:SHORT_ID_DIGITS]
