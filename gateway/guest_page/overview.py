@@ -114,7 +114,10 @@ class Wording:
         returned = [payout for payout in payouts if payout.state is PayoutState.RETURNED]
         if not claims.statement.may_be_owed:
             if own is not None and paid and own.id not in paid:
-                text = _("The balance went to another claim, or your change came too late. Contact the organiser.")
+                text = _(
+                    "Another claim was paid, or your change came too late. Contact the organiser if the money does not "
+                    "reach you."
+                )
                 yield Notice("amber", _("Your latest claim was not used"), text)
         elif claims.open:
             yield self._received_notice(claims)

@@ -15,6 +15,7 @@ from mesh.core.access_code import is_access_code, parse_credentials, printed_cod
 from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.office.payouts.guest_page import CODES
 from mesh.office.payouts.printed_codes import wristbands_of
+from mesh.views.wristbands.number import NoSuchWristband, find_wristband
 
 _TICKET_DOMAIN: Final = b"tapmesh/guest-ticket/1"
 _TICKET: Final = re.compile("([0-9a-f]{16})[0-9a-f]{32}")
@@ -45,19 +46,27 @@ class SignIn:
             return Attempt([wristband])
         if wait_s := self.attempts.wait_s(client, now_s):
             return Attempt(wait_s=wait_s)
-        is_single = not (number and code)  # Otherwise printed codes could be guessed beside an unknown number.
-        if is_single and (stored := self.store.look_up(CODES, printed_code_digest(self.access_key, number + code))):
-            return Attempt(wristbands_of(stored))
+        if printed := self._check_printed(number, code):
+            return Attempt(printed)
         known = [] if credentials is None else self.ledger.find_wristbands(credentials[0])
         if credentials and (matches := [one for one in known if is_access_code(self.access_key, one, credentials[1])]):
             return Attempt(matches)
-        if credentials and not known and not is_single:
+        if credentials and not known and number and code:
             # It may be genuine, and its top-up still on the way, so it must not lock anybody else out.
             client += b"unknown"
             if wait_s := self.attempts.wait_s(client, now_s):
                 return Attempt(wait_s=wait_s)
         self.attempts.record_failure(client, now_s)
         return Attempt()
+
+    def _check_printed(self, number: str, code: str) -> list[bytes]:
+        """A number beside the code must be right too, or any unknown one would get round the limit."""
+        stored = self.store.look_up(CODES, printed_code_digest(self.access_key, code or number))
+        wristbands = [] if stored is None else wristbands_of(stored)
+        try:
+            return [find_wristband("".join(number.split()), wristbands)] if number and code else wristbands
+        except NoSuchWristband:
+            return []
 
     def _check_unguessable(self, ticket: str, credentials: tuple[str, str] | None) -> bytes | None:
         """A signed-in guest has a ticket, and a QR code has the whole id. Neither needs the ledger or the limit."""

@@ -85,7 +85,8 @@ def normalise_printed_code(text: str) -> str:
     >>> normalise_printed_code("0o7k-2mI x"), normalise_printed_code("https://example.org/#7K2M1X")
     ('7K2M1X', '7K2M1X')
     """
-    return _normalise(re.split("[#/=]", text.rstrip("/ "))[-1] if "://" in text else text).lstrip("0")
+    is_link = re.search(r"://|\.[a-z]+/", text)
+    return _normalise(re.split("[#/=]", text.rstrip("/ "))[-1] if is_link else text).lstrip("0")
 
 
 def printed_code_digest(access_key: bytes, text: str) -> bytes:

@@ -68,7 +68,7 @@ class LiveScreen:
         self._now_us, self._painted = now_us, painted
         self._backlog, self._night = backlog, night
         self.follow_up: Callable[[Green], Panel | None] = lambda result: None
-        """May return a panel for the screen that made a tap. It is called only once the result has expired."""
+        """May return a panel for the guest who made a tap. It is called only once the result has expired."""
         self._following: Callable[[], Panel | None] | None = None
         self.number = 0
         """The sequence number of the state that all screens share."""
@@ -173,7 +173,8 @@ class LiveScreen:
             last = ""
             steady = replace(steady, choices=tuple(choice for choice in steady.choices if choice not in _ON_LAST_SALE))
         number, transient = self._replies.get(screen, (self.number, self._transient))
-        if transient is not None and transient is self._transient and self.payments.operates(screen):
+        may_face_guest = self.payments.operates(screen) or not self.payments.has_sold(screen)
+        if transient is not None and transient is self._transient and may_face_guest:
             transient = self._followed(transient)
         remaining_us = 0 if transient is None else transient.until_us - self._now_us()
         checkout = self._checkout_status(screen, machine, shows_transient=remaining_us > 0)

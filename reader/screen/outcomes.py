@@ -119,6 +119,9 @@ class PaymentTracker:
     def operates(self, screen: str) -> bool:
         return self.operator in {CONSOLE, screen}
 
+    def has_sold(self, screen: str) -> bool:
+        return screen in self._change_minor
+
     def made_last_sale(self, screen: str) -> bool:
         return screen == CONSOLE or self._last_seller in {CONSOLE, screen}
 

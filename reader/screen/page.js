@@ -60,6 +60,7 @@ class App {
     watchKeyboard(this);
     watchSound((isSilent) => { this.isSilent = isSilent; this.drawCard(); });
     small.addEventListener("change", () => this.setLook({}));
+    query(".desk").addEventListener("pointerdown", () => this.showsGuestLink && this.dismiss(), { capture: true });
     this.poll();
     setInterval(() => this.poll(), POLL_MS);
   }
@@ -341,6 +342,11 @@ class App {
     return this.state.ms > 0 && this.state.number === this.dismissed;
   }
 
+  // The code that follows a payment must be gone once staff turn to the next guest.
+  get showsGuestLink() {
+    return !!(this.state.qr && this.state.paid_order);
+  }
+
   touchCard({ act, isOrderLine }) {
     if (isOrderLine || performance.now() - this.since >= DEBOUNCE_MS) act();
   }
@@ -364,7 +370,7 @@ class App {
     if (!this.sells) return false;
     if (this.isDismissed) return true;
     const isMessage = light === "plain" || (light === "amber" && offers.length > 0);
-    return isMessage && (ms ? !table.length && !qr && this.editedAt > this.since : !amount);
+    return isMessage && (ms ? !table.length && (!qr || this.showsGuestLink) && this.editedAt > this.since : !amount);
   }
 
   drawCard() {

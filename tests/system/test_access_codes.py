@@ -121,3 +121,16 @@ def test_offline_payout_after_the_event_needs_the_managers_pin(tmp_path, stack, 
     assert till.program.until("green")["amount_minor"] == 2000
     assert pin not in json.dumps(till.program.seen)
     assert not {name: problems for name, problems in gallery.problems.items() if problems}
+
+
+def test_guest_link_leaves_the_screen_when_the_next_order_is_entered(tmp_path, stack, require_program):
+    office = create_office(tmp_path / "event")
+    run_ok(VENUE, "edit", "--venue", office, "--guest-page", PAGE)
+    till = Reader(enrol(office, "Entrance", "reader", "till"), stack)
+    till.start("--screen=0")
+    browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+    staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
+    for image, touches in (("first", ["7"]), ("second", ["More", "Top up"])):
+        staff.reads(f"Wristband {till.tap('topup 20', image)['wristband']}, access code")
+        Fingers(staff.page).touch(*touches)
+        assert staff.page.run("document.querySelector('.qr').hidden") and "access code" not in staff.text("body")

@@ -56,7 +56,7 @@ def import_command(file: Path, venue: Path, *, dry_run: bool) -> None:
     """
     dialogue = ImportDialogue(dry_run)
     data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of claims")
-    with open_with_views(venue, use_page=False) as (claims, views):
+    with open_with_views(venue, use_page=not dry_run) as (claims, views):
         imported = claims.import_list(views, data, dialogue.note, lambda preview: not dry_run)
     if dry_run and imported.claims:
         echo_lines([*format_table(reports.import_table(imported)), ""])
@@ -123,7 +123,7 @@ def contacts(venue: Path, out: Path, *, decimal_comma: bool) -> None:
     """Write a CSV file of the guests to contact, and why.
 
     It lists the claims that a run would hold back, and those that were returned or rejected while money is still owed.
-    tapmesh sends no mail.
+    Fetch the claims first. tapmesh sends no mail.
     """
     require_creatable(out)
     found, currency = list_contacts(venue)

@@ -36,7 +36,7 @@ def import_claims(form: Submission) -> Done:
         form.confirm("text_preview.html", button="Import", title="Import these claims?", lines=lines, table=table)
         return True
 
-    with open_with_views(form.venue, use_page=False) as (claims, views):
+    with open_with_views(form.venue, use_page=True) as (claims, views):
         imported = claims.import_list(views, data, notes.append, review)
     lines = list(reports.import_lines(imported, dry_run=False))
     if competing := imported.statuses[ClaimStatus.COMPETING]:

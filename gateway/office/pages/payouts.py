@@ -59,7 +59,7 @@ def payouts(visit: Visit) -> Page:
     try:
         with open_claims(visit.venue) as opened:
             store = opened.store
-            claims, payers, (code_count, _) = store.unrejected_ids(), store.payers(), store.count_printed_codes()
+            claims, payers, code_count = store.unrejected_ids(), store.payers(), store.count_printed_codes()
     except StorageError as error:  # Downloads and returned transfers need no claims.
         obstacles.append(message_of(error))
     return Page(

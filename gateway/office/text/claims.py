@@ -23,7 +23,7 @@ from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
 CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
-_CONTACT_COLUMNS: Final = ("wristband", "email", "account_holder", "amount", "currency", "reason")
+_CONTACT_COLUMNS: Final = ("claim", "wristband", "email", "account_holder", "amount", "currency", "reason")
 _ROWS_SHOWN_MAX: Final = 50
 _DIGITS_SHOWN: Final = 4
 
@@ -32,6 +32,8 @@ def fetched_text(fetched: Fetched) -> str:
     text = f"Fetched {format_count(fetched.new, 'new claim')}; the guest page has {fetched.on_page:,}."
     text += f" Rejected or erased at another copy of the office: {fetched.withdrawn:,}." if fetched.withdrawn else ""
     text += f" Sent it {format_count(fetched.codes_sent, 'printed code')}." if fetched.codes_sent else ""
+    if fetched.has_foreign_codes:
+        text += " Its printed codes are from another copy of the office, and were left alone."
     return text + (f" Skipped as damaged or invalid: {len(fetched.unreadable):,}." if fetched.unreadable else "")
 
 
@@ -64,7 +66,9 @@ def code_import_lines(result: CodeImport, *, dry_run: bool) -> Iterator[str]:
     new = format_count(result.new, "new code")
     yield f"{verb} {new}; already imported: {result.known:,}; in all: {result.total:,}."
     if result.replaced:
-        yield f"WARNING: earlier codes that this list contradicts, and replaces: {result.replaced:,}."
+        yield f"WARNING: earlier codes that stop working, because this list contradicts them: {result.replaced:,}."
+    if result.page_had_others:
+        yield "WARNING: the page had codes from another copy of the office. Import every list that this one lacks."
     if result.unsent:
         yield advise(
             f"The codes open nothing yet: {result.unsent}. Once the page runs, ", FetchClaims(), " to send them."
@@ -132,6 +136,7 @@ def claims_lines(documents: Sequence[Document]) -> list[str]:
 def contacts_csv(contacts: Iterable[Contact], currency: Currency, *, decimal_comma: bool) -> bytes:
     rows = (
         (
+            NameCell(short_id(claim.id)),
             NameCell(wristband_number(claim.wristband)),
             NameCell(claim.email),
             NameCell("" if claim.payee is None else claim.payee.name),

@@ -71,7 +71,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")
     ),
     ClaimHold.NAME_NOT_LATIN: "The guest must claim again, or tell you how the bank spells the name.",
-    ClaimHold.INVALID_ACCOUNT: ListClaims().offer("Reject the claim, and get the right number from the guest."),
+    ClaimHold.INVALID_ACCOUNT: ListClaims().offer("Reject the claim. The guest must give the right number."),
     ClaimHold.ABOVE_LIMIT: "Sign a run with a higher limit.",
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",
 }

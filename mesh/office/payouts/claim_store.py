@@ -29,9 +29,8 @@ _LAYOUT: Final = Layout(
     );""",
     """CREATE TABLE IF NOT EXISTS payer (sealed BLOB NOT NULL);
     CREATE TABLE IF NOT EXISTS unfinished_export (run BLOB PRIMARY KEY) WITHOUT ROWID;
-    CREATE TABLE IF NOT EXISTS printed_code (
-        digest BLOB PRIMARY KEY, wristbands BLOB NOT NULL UNIQUE, is_sent INTEGER NOT NULL
-    ) WITHOUT ROWID;""",
+    CREATE TABLE IF NOT EXISTS printed_code (digest BLOB PRIMARY KEY, wristbands BLOB NOT NULL UNIQUE) WITHOUT ROWID;
+    CREATE TABLE IF NOT EXISTS sent_codes (version TEXT NOT NULL);""",
 )
 _DECISIONS: Final[dict[object, Decision]] = {decision.value: decision for decision in Decision}
 
@@ -110,19 +109,22 @@ class ClaimStore:
             cast("Iterator[tuple[bytes, bytes]]", self._file.read("SELECT digest, wristbands FROM printed_code"))
         )
 
-    def count_printed_codes(self) -> tuple[int, int]:
-        """Return the number of all codes, and of those that the guest page has not received."""
-        ((total, sent),) = self._file.read("SELECT count(*), coalesce(sum(is_sent), 0) FROM printed_code")
-        return cast("int", total), cast("int", total) - cast("int", sent)
+    def count_printed_codes(self) -> int:
+        ((count,),) = self._file.read("SELECT count(*) FROM printed_code")
+        return cast("int", count)
 
     def add_printed_codes(self, codes: Mapping[bytes, bytes]) -> None:
         """A row replaces those with the same code or the same chip."""
         with self._file.transaction():
-            self._file.db.executemany("INSERT OR REPLACE INTO printed_code VALUES (?, ?, 0)", list(codes.items()))
+            self._file.db.executemany("INSERT OR REPLACE INTO printed_code VALUES (?, ?)", list(codes.items()))
 
-    def mark_printed_codes_sent(self) -> None:
+    def codes_version(self) -> str | None:
+        """Return the version of the printed codes that this office last sent to the guest page."""
+        return next((cast("str", version) for (version,) in self._file.read("SELECT version FROM sent_codes")), None)
+
+    def set_codes_version(self, version: str) -> None:
         with self._file.transaction():
-            self._file.db.execute("UPDATE printed_code SET is_sent = 1")
+            self._file.db.execute("INSERT OR REPLACE INTO sent_codes (rowid, version) VALUES (1, ?)", (version,))
 
     def remove_printed_codes(self) -> None:
         with self._file.transaction():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -16,9 +16,10 @@ from mesh.office.payouts.claim_import import WristbandIndex, read_claims
 from mesh.office.payouts.claim_store import ClaimStore, open_claim_store
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.contacts import Contact, find_contacts
-from mesh.office.payouts.guest_page import CODES, GuestPageClient, claim_key, page_errors
+from mesh.office.payouts.guest_page import CODES, GuestPageClient, GuestPageError, claim_key, page_errors
+from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payer import Payer, make_payer
-from mesh.office.payouts.planning import event_config
+from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims, destination
 from mesh.remedies import ListClaims, SetGuestPage, advise
@@ -43,6 +44,7 @@ class Fetched:
     withdrawn: int = 0
     """The number of stored claims that another copy of the office has rejected or erased."""
     codes_sent: int = 0
+    has_foreign_codes: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,19 +89,22 @@ class Claims:
                 unreadable.append(claim_id)
         self.store.withdraw(withdrawn := self.page.find_erased(sorted(absent)))
         self.store.add(new, from_page=True)
-        return Fetched(count, len(new), unreadable, len(withdrawn), self.send_codes())
+        fetched = Fetched(count, len(new), unreadable, len(withdrawn))
+        if not self.store.count_printed_codes():
+            return fetched
+        if self.has_foreign_codes(self.page):
+            return replace(fetched, has_foreign_codes=True)
+        return replace(fetched, codes_sent=self.send_codes(self.page))
 
-    def send_codes(self) -> int:
-        """Send the printed codes if they have changed here, or the page has none. Return the number sent.
+    def has_foreign_codes(self, page: GuestPageClient) -> bool:
+        """Return True if another copy of the office has changed the page's codes. Only an import may replace those."""
+        return page.list_version(CODES) not in {None, self.store.codes_version()}
 
-        A copy of the office that merely lacks newer codes thus leaves the page's list alone.
-        """
-        total, unsent = self.store.count_printed_codes()
-        if self.page is None or not total or (not unsent and self.page.list_version(CODES) is not None):
-            return 0
-        self.page.send_list(CODES, self.store.printed_codes())
-        self.store.mark_printed_codes_sent()
-        return total
+    def send_codes(self, page: GuestPageClient) -> int:
+        """Make the page's printed codes the same as those here. Return their number, or 0 if it had them."""
+        before, codes = page.list_version(CODES), self.store.printed_codes()
+        self.store.set_codes_version(version := page.send_list(CODES, codes))
+        return 0 if version == before else len(codes)
 
     def _is_valid(self, claim_id: bytes, sealed: bytes) -> bool:
         try:
@@ -240,8 +245,13 @@ def open_claims(venue: Path, page_address: str | None = None, *, use_page: bool 
 
 @contextmanager
 def open_with_views(venue: Path, page: str | None = None, *, use_page: bool) -> Iterator[tuple[Claims, DeviceViews]]:
+    """Afterwards, tell the guest page what is now held back. If it cannot be reached, the next fetch or run does."""
     with open_claims(venue, page, use_page=use_page) as claims, open_holdings(venue / MANAGER_DIRECTORY) as holdings:
         yield claims, holdings.views
+        if claims.page is not None:
+            stored = claims.store.load()
+            with suppress(GuestPageError):
+                claims.page.send_holds(encode_holds(plan_run(holdings, stored), stored))
 
 
 def update_payer(venue: Path, typed: Mapping[str, str]) -> Payer | None:
@@ -261,7 +271,7 @@ def list_contacts(venue: Path) -> tuple[list[Contact], Currency]:
 
 
 def fetch_claims(venue: Path, page_address: str | None = None) -> Fetched:
-    with open_claims(venue, page_address, use_page=True) as claims:
+    with open_with_views(venue, page_address, use_page=True) as (claims, _):
         if claims.page is None:
             raise PayoutRefused("the event has no guest page. Set one", SetGuestPage().phrase(" with '{} URL'", ""))
         return claims.fetch()

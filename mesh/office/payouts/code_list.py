@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
-import math
 import re
-import string
-from collections.abc import Callable, Collection, Sequence
-from itertools import pairwise
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from mesh.core.access_code import normalise_printed_code
 from mesh.errors import LocalError
 from mesh.limits import WRISTBAND_ROWS_MAX
 from mesh.spreadsheets.grid import BadSheet, Note
+from mesh.spreadsheets.number_format import SPREADSHEET_DIGITS
 from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
 from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
 
-GUESSES_PER_CODE_MIN: Final = 1_000_000
-"""At the guest page's limit on attempts, one address needs over two months for this many."""
 _COLUMNS: Final = ("uid", "code")
 _UID_BYTES: Final = 7
 _MANUFACTURERS: Final = (0x04, 0x02)
 """The first byte of the UID of every supported chip, and of an emulated one. It reveals the byte order."""
-_CODE_CHARS: Final = range(5, 65)
-_ALPHABETS: Final = (string.digits, "0123456789ABCDEF", "01ABCDEFGHJKMNPQRSTUVWXYZ")
-_ALPHANUMERIC: Final = 33
+_CODE_CHARS: Final = range(1, 65)
+_ZEROS_BY_CHANCE_MAX: Final = 5
 _SHORTENED: Final = re.compile(r"[0-9][.,][0-9]+E\+?[0-9]+", re.IGNORECASE)
 _NOTATIONS: Final[dict[str, Callable[[str], bytes]]] = {
     "hexadecimal": lambda digits: int(digits, 16).to_bytes(_UID_BYTES, "big"),
@@ -32,6 +27,7 @@ _NOTATIONS: Final[dict[str, Callable[[str], bytes]]] = {
     "decimal": lambda digits: int(digits).to_bytes(_UID_BYTES, "big"),
     "decimal, in reverse byte order": lambda digits: int(digits).to_bytes(_UID_BYTES, "little"),
     "hexadecimal, padded with zeros": lambda digits: bytes.fromhex(re.sub("(?<=^.{14})0+$", "", digits)),
+    "hexadecimal, reversed and padded": lambda digits: bytes.fromhex(re.sub("(?<=^.{14})0+$", "", digits))[::-1],
 }
 
 
@@ -55,6 +51,8 @@ def read_codes(data: bytes, note: Note) -> dict[bytes, str]:
         raise _list_error(format_problems([problems[line] for line in sorted(problems)]))
     if not codes:
         raise _list_error("the list has no wristbands")
+    if notation.startswith("decimal") and _are_rounded(row["uid"] for row in rows.values()):
+        raise _list_error("a spreadsheet has rounded the UIDs: use the supplier's original file")
     note(f"The UIDs are read as {notation}.")
     return codes
 
@@ -69,9 +67,7 @@ def _read_rows(sheet: Sheet, rows: dict[int, dict[str, str]], notation: str) -> 
         elif uid is None:
             problem = f"expected the whole {_UID_BYTES}-byte UID of an NXP chip, such as 04A1B2C3D4E580"
         elif len(code) not in _CODE_CHARS or not code.isascii():
-            problem = "the printed code is missing, too short or too long"
-        elif _is_part_of(code, uid):
-            problem = "the code follows from the UID, which any passing phone can read"
+            problem = "the printed code is missing, or too long"
         elif codes.setdefault(uid, code) != code or uids.setdefault(code, uid) != uid:
             problem = "an earlier row has the same UID or the same code"
         else:
@@ -81,7 +77,8 @@ def _read_rows(sheet: Sheet, rows: dict[int, dict[str, str]], notation: str) -> 
 
 
 def _read_uid(text: str, notation: str) -> bytes | None:
-    digits = re.sub("0x|h$|[-:.,' ]", "", text.lower())
+    groups = re.findall("[0-9a-z]+", re.sub("0x|h$", "", text.lower()))
+    digits = "".join(group.zfill(2) if len(groups) == _UID_BYTES else group for group in groups)
     try:
         uid = _NOTATIONS[notation](digits) if _UID_BYTES * 2 - 2 <= len(digits) <= _UID_BYTES * 3 else b""
     except (ValueError, OverflowError):
@@ -89,39 +86,10 @@ def _read_uid(text: str, notation: str) -> bytes | None:
     return uid if len(uid) == _UID_BYTES and uid[0] in _MANUFACTURERS else None
 
 
-def _is_part_of(code: str, uid: bytes) -> bool:
-    """Readers often show only four or five bytes of a UID, in either order, as a decimal number."""
-    hexadecimal = uid.hex().upper(), uid[::-1].hex().upper()
-    if any(text.lstrip("0") in code or (len(code) >= _UID_BYTES and code in text) for text in hexadecimal):
-        return True
-    parts = (part for length in (4, 5, 6, 7) for part in (uid[:length], uid[-length:]))
-    return code.isdigit() and any(int(code) in {int.from_bytes(one), int.from_bytes(one, "little")} for one in parts)
-
-
-def require_unguessable(codes: Collection[str], total: int) -> None:
-    """Raise `LocalError` if guessing would soon hit one of `total` codes that look like these."""
-    width = max(map(len, codes))
-    padded = sorted(code.rjust(width, "0") for code in codes)
-    # Even two random codes may agree in a place by chance, so only a larger list can show that a place is constant.
-    places = (_count_symbols(set(column), can_be_constant=len(codes) > 2) for column in zip(*padded, strict=True))
-    if math.prod(places) < GUESSES_PER_CODE_MIN * total or _has_series(padded):
-        raise LocalError(
-            "the codes are serial numbers, or too short: anyone could guess them and claim guests' money. Nothing was "
-            "imported. Ask for random codes of 10 letters and digits. Until then, tills show each guest a QR code"
-        )
-
-
-def _count_symbols(seen: set[str], *, can_be_constant: bool) -> int:
-    if can_be_constant and len(seen) == 1:
-        return 1
-    return next((len(alphabet) for alphabet in _ALPHABETS if seen <= set(alphabet)), _ALPHANUMERIC)
-
-
-def _has_series(codes: Sequence[str]) -> bool:
-    """Return True if over a twentieth of these sorted codes differ from the next only at the end, or by equal steps."""
-    near = sum(first[:-2] == second[:-2] for first, second in pairwise(codes))
-    steps = [int(second) - int(first) for first, second in pairwise(filter(str.isdigit, codes))]
-    return 20 * (near + sum(first == second for first, second in pairwise(steps))) > len(codes)
+def _are_rounded(uids: Iterable[str]) -> bool:
+    """Return True if a spreadsheet has evidently replaced the last digits of decimal UIDs with zeros."""
+    endings = [uid[SPREADSHEET_DIGITS:] for uid in uids if uid.isdigit() and len(uid) > SPREADSHEET_DIGITS]
+    return len("".join(endings)) >= _ZEROS_BY_CHANCE_MAX and not "".join(endings).strip("0")
 
 
 def _list_error(problems: str) -> LocalError:

@@ -72,7 +72,7 @@ class DirectoryOffice:
     ) -> tuple[Plan, list[bytes]]:
         """Fetch new claims, make a plan, and sign it if `review` agrees. Return it with the ids of the signed runs.
 
-        Once runs can be signed, the guest page is told what the plan holds back, even if it is only a preview.
+        The guest page is told what the plan holds back, even if it is only a preview.
         """
         with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
             if claims.page is not None:
@@ -82,8 +82,8 @@ class DirectoryOffice:
                 posted = assume_posted(holdings, {one.claim.wristband for one in stored}) if allow_missing_taps else []
                 plan = plan_run(holdings, stored, allow_missing_taps=allow_missing_taps)
             del holdings  # Signing loads the views again.
-            if claims.page is not None and not plan.obstacles:
-                claims.page.send_holds(encode_holds(plan.held, stored))
+            if claims.page is not None:
+                claims.page.send_holds(encode_holds(plan, stored))
         plan = apply_limits(plan, limits)
         if not (review(plan) and plan.runs):
             return plan, []

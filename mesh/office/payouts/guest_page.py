@@ -120,19 +120,19 @@ class GuestPageClient:
         return erased
 
     def send_holds(self, holds: Mapping[bytes, bytes]) -> None:
-        with suppress(UnknownRoute):  # A page of an earlier version shows what it can tell from the ledger.
+        with suppress(UnknownRoute):  # A page of an earlier version shows only what it can tell from the ledger.
             self.send_list(HOLDS, holds)
 
     def list_version(self, name: str) -> str | None:
         """Return the version of one of the page's lists, or None if it has never received that list whole."""
         return self._send_part(name, "", [], is_last=False)
 
-    def send_list(self, name: str, rows: Mapping[bytes, bytes]) -> None:
-        """Replace one of the page's lists. If this is interrupted, the page has both old and new rows."""
+    def send_list(self, name: str, rows: Mapping[bytes, bytes]) -> str:
+        """Replace one of the page's lists, and return its version. An interruption leaves both old and new rows."""
         texts = [f"{key.hex()}:{value.hex()}" for key, value in sorted(rows.items())]
         version = hashlib.sha256(",".join(texts).encode()).hexdigest()[:32]
         if self.list_version(name) == version:
-            return
+            return version
         part, size = list[str](), 0
         for text in texts:
             if (size := size + len(text) + len('"", ')) > GUEST_REQUEST_BYTES_MAX - _LIST_FIELDS_BYTES:
@@ -140,6 +140,7 @@ class GuestPageClient:
                 part, size = [], len(text) + len('"", ')
             part.append(text)
         self._send_part(name, version, part, is_last=True)
+        return version
 
     def _send_part(self, name: str, version: str, rows: list[str], *, is_last: bool) -> str | None:
         body = json.dumps({"name": name, "version": version, "rows": rows, "is_last": is_last})

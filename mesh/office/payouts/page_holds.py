@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.limits import GUEST_REQUEST_BYTES_MAX
-from mesh.office.payouts.planning import HeldBack
+from mesh.office.payouts.planning import ClaimHold, Plan
 from mesh.office.payouts.selection import StoredClaim
+
+_ABOUT_CLAIMS: Final = frozenset({ClaimHold.COMPETING, ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT})
 
 
 class PageHold(NamedTuple):
@@ -22,13 +24,14 @@ class PageHold(NamedTuple):
     """The time of the wristband's newest claim from the page, among those that the office had."""
 
 
-def encode_holds(held: Iterable[HeldBack], claims: Iterable[StoredClaim]) -> dict[bytes, bytes]:
-    """Return the holds by wristband id."""
+def encode_holds(plan: Plan, claims: Iterable[StoredClaim]) -> dict[bytes, bytes]:
+    """Return the holds by wristband id. Until a run can be signed, those about balances are likely to pass."""
     claimed_ms, holds = defaultdict[bytes, int](int), defaultdict[bytes, list[Value]](list)
     for claim in (stored.claim for stored in claims if stored.from_page):
         claimed_ms[claim.wristband] = max(claimed_ms[claim.wristband], claim.time_ms)
-    for one in held:
-        holds[one.wristband] += ([reason.value, one.amount_minor, claimed_ms[one.wristband]] for reason in one.reasons)
+    for one in plan.held:
+        for reason in (reason for reason in one.reasons if reason in _ABOUT_CLAIMS or not plan.obstacles):
+            holds[one.wristband].append([reason.value, one.amount_minor, claimed_ms[one.wristband]])
     return {wristband: encode(rows) for wristband, rows in holds.items()}
 
 

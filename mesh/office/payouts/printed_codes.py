@@ -15,7 +15,8 @@ from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.errors import LocalError
 from mesh.messages import message_of
 from mesh.office.payouts.claims import open_claims, open_with_views
-from mesh.office.payouts.code_list import read_codes, require_unguessable
+from mesh.office.payouts.code_list import read_codes
+from mesh.office.payouts.code_strength import require_unguessable
 from mesh.office.payouts.guest_page import CODES, GuestPageError, load_access_key, page_errors
 from mesh.office.payouts.planning import event_config
 from mesh.office.settings import SettingsChange, change_settings
@@ -32,6 +33,8 @@ class CodeImport:
     total: int
     unsent: str = ""
     """Why the guest page does not have the codes yet."""
+    page_had_others: bool = False
+    """True if the page's list, which is now replaced, was not this office's."""
 
 
 def wristbands_of(value: bytes) -> list[bytes]:
@@ -56,13 +59,16 @@ def import_codes(
         chips = set(listed.values())
         others = sum(digest not in listed and chip not in chips for digest, chip in stored.items())
         known, total = len(listed.items() & stored.items()), others + len(listed)
-        require_unguessable(codes.values(), total)
+        require_unguessable(codes, total)
         if not review(result := CodeImport(len(listed) - known, known, len(stored) - others - known, total)):
             return result
         claims.store.add_printed_codes(listed)
         try:
-            if not claims.send_codes():
+            if claims.page is None:
                 result = replace(result, unsent="the event has no guest page yet")
+            else:
+                result = replace(result, page_had_others=claims.has_foreign_codes(claims.page))
+                claims.send_codes(claims.page)
         except GuestPageError as error:
             result = replace(result, unsent=message_of(error))
     _tell_tills(venue, "on")
@@ -90,7 +96,7 @@ def check_sample(venue: Path, code: str, number: str) -> str:
 def remove_codes(venue: Path, page: str | None = None, *, use_page: bool) -> None:
     with open_claims(venue, page, use_page=use_page) as claims:
         if claims.page is not None:
-            claims.page.send_list(CODES, {})
+            claims.store.set_codes_version(claims.page.send_list(CODES, {}))
         claims.store.remove_printed_codes()
     _tell_tills(venue, "off")
 

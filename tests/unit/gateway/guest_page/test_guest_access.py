@@ -181,6 +181,7 @@ def test_printed_code_is_subject_to_the_limit_and_never_counts(event, guest):
     assert "37.00" in guest.submit("printed", code=" k7m2 xw4q 9b").text
     assert {guest.post({"code": "3TPA8ZC5HD"}).status for _ in range(FAILURES_IN_A_BURST + 1)} == {404}
     assert guest.post({"number": "https://example.org/#K7M2XW4Q9B"}).status == 200
+    assert guest.post(event.credentials() | {"code": "K7M2XW4Q9B"}).status == 200
     assert guest.post({"number": "0000-0000", "code": "K7M2XW4Q9B"}).status == 403, "that would bypass the limit"
     statuses = [guest.post({"code": "AAAAAAAAAAAAAAAAAA"}).status for _ in range(FAILURES_IN_A_BURST + 1)]
     assert statuses == [403] * FAILURES_IN_A_BURST + [429] and guest.post({"code": "K7M2XW4Q9B"}).status == 429

@@ -11,7 +11,7 @@ from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, GuestPageError, claim_key
 from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payee import Payee
-from mesh.office.payouts.planning import REASON_TEXTS, HeldBack
+from mesh.office.payouts.planning import REASON_TEXTS, HeldBack, Plan
 from mesh.office.payouts.selection import StoredClaim
 from mesh.shell.identity.authority import create_authority
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
@@ -162,9 +162,8 @@ def test_form_asks_for_the_latin_spelling_and_seals_the_email_address(event, gue
 @pytest.mark.parametrize("reason", sorted(set(REASON_TEXTS) - HOLDS_FROM_THE_LEDGER))
 def test_no_transfer_is_promised_for_what_the_office_holds_back(event, guest, reason):
     assert "will be transferred" in guest.claim().text
-    holds = encode_holds(
-        [HeldBack(event.band.card, 12_00, (reason,))], [StoredClaim(event.claims()[0], from_page=True)]
-    )
+    plan = Plan(None, [], [HeldBack(event.band.card, 12_00, (reason,))], 0, [])
+    holds = encode_holds(plan, [StoredClaim(event.claims()[0], from_page=True)])
     event.site.store.add_to_list("holds", "1", holds.items(), is_last=True)
     assert "EUR 12.00 is held back" in guest.sign_in().text
     assert ("will be transferred" in guest.page.text) == (reason in {"overcharged", "unfinished_top_up", "expired"})

@@ -299,15 +299,16 @@ async def test_slow_viewer_gets_only_the_current_state(world, bar):
     await viewer.aclose()
 
 
-def test_follow_up_comes_after_the_result_on_its_own_screen_and_yields_to_the_next_order(world, bar):
+def test_follow_up_comes_after_the_result_on_the_guests_screens_and_yields_to_the_next_order(world, bar):
     asked, panel = [], Panel(Light.PLAIN, "GUEST PAGE")
     bar.live.follow_up = lambda result: asked.append(result) or panel
-    bar.live.payments.operator = "till"
-    enter_order(bar, 650)
-    bar.show(bar.counter.hold(world.chip(2000)))
+    for screen in ("tablet", "till"):
+        bar.live.payments.operator = screen
+        enter_order(bar, 650)
+        bar.show(bar.counter.hold(world.chip(2000)))
     assert bar.live.current("till").panel.title == "PAID" and not asked
     bar.later(5)
-    assert [bar.live.current(screen).panel.title for screen in ("till", "tablet", "till")] == [
+    assert [bar.live.current(screen).panel.title for screen in ("till", "tablet", "facing")] == [
         "GUEST PAGE",
         "READY",
         "GUEST PAGE",

@@ -148,7 +148,7 @@ def test_returns_are_read_from_a_list_and_their_guests_are_to_be_contacted(desk,
     assert "Wrote 3 claims" in desk.run("contacts", "--out", tmp_path / "contacts.csv")
     _, *rows = csv.reader((tmp_path / "contacts.csv").read_text("utf-8-sig").splitlines())
     returned = "the transfer was returned, so the guest must claim again"
-    assert sorted(row[1:] for row in rows) == [
+    assert sorted(row[2:] for row in rows) == [
         ["", "Bob", "20.00", "EUR", returned],
         ["ann@example.org", "'=Ann", "10.00", "EUR", returned],
         ["e@example.org", "Ева", "40.00", "EUR", "a SEPA transfer needs the holder's name in Latin letters"],

@@ -59,7 +59,7 @@ def test_sample_reveals_a_wrong_list_and_a_corrected_one_replaces_it(desk, numbe
         import_codes(desk, dict(zip(CODES, (SECOND, FIRST), strict=True)), "--page", page)
         assert "the list is wrong" in desk.run("codes", "check", FIRST, numbers[0], code=2)
         assert "in no imported list" in desk.run("codes", "check", "AAAA-BBBB-CC", numbers[0], code=2)
-        assert "contradicts, and replaces: 2" in import_codes(desk, CODES, "--page", page)
+        assert "contradicts them: 2" in import_codes(desk, CODES, "--page", page)
     for code, number in zip(CODES.values(), numbers, strict=True):
         assert "is right for this sample" in desk.run("codes", "check", code, number.upper())
     assert "11.00" in Guest(desk.event).post({"code": FIRST}).text
@@ -69,11 +69,11 @@ def test_sample_reveals_a_wrong_list_and_a_corrected_one_replaces_it(desk, numbe
 def test_older_copy_of_the_office_leaves_the_pages_codes_and_an_empty_page_gets_them_again(desk, numbers):
     (first, second), store = ({uid: code} for uid, code in CODES.items()), desk.venue / "claims.db"
     with serving(desk.event.server) as page:
-        import_codes(desk, first, "--page", page)
+        import_codes(desk, first)
         backup = store.read_bytes()
         assert "in all: 2" in import_codes(desk, second, "--page", page)
         store.write_bytes(backup)
-        assert "Sent it" not in desk.run("fetch", "--page", page)
+        assert "were left alone" in desk.run("fetch", "--page", page)
     assert Guest(desk.event).post({"code": SECOND}).status == 200
     with closing(sqlite3.connect(desk.event.directory / "page/claims.db")) as db:
         db.executescript("DELETE FROM list; DELETE FROM list_row")
@@ -87,10 +87,9 @@ def test_page_shows_a_competing_claim_that_only_the_office_knows(ended):
     assert "will be transferred" in guest.claim(IBAN).text
     ended.import_rows(f"A Finder,{OTHER_IBAN}")
     with serving(ended.event.server) as page:
-        ended.run("run", "--page", page)
+        ended.run("fetch", "--page", page)
     assert "EUR 37.00 is held back There are claims for different accounts" in guest.sign_in().text
     assert "will be transferred" not in guest.page.text
     with serving(ended.event.server) as page:
         ended.run("choose", ended.claims()["3000"]["claim"], "--page", page)
-        ended.run("run", "--page", page)
     assert "will be transferred" in guest.sign_in().text and "held back" not in guest.page.text

@@ -3,7 +3,8 @@ import random
 import pytest
 
 from mesh.errors import LocalError
-from mesh.office.payouts.code_list import read_codes, require_unguessable
+from mesh.office.payouts.code_list import read_codes
+from mesh.office.payouts.code_strength import require_unguessable
 from tests.support.supplier import random_code, random_uid
 
 UIDS = [bytes.fromhex(text) for text in ("04A1B2C3D4E504", "04112233445580", "040000000000E1")]
@@ -24,6 +25,8 @@ def read(rows, header="uid;code"):
         lambda uid: uid.hex().lstrip("0"),
         lambda uid: uid[::-1].hex("-"),
         lambda uid: uid.hex() + "00",
+        lambda uid: uid[::-1].hex() + "00",
+        lambda uid: "/".join(f"{byte:x}" for byte in uid),
         lambda uid: "00" + uid.hex(),
         lambda uid: str(int.from_bytes(uid)),
         lambda uid: f"{int.from_bytes(uid, 'little'):020}",
@@ -45,9 +48,6 @@ def test_uids_in_the_usual_spellings(spell):
         ("04112233445580;", "code is missing"),
         ("04112233445580;k7m2-xw4q-9b", "same code"),
         ("04A1B2C3D4E581;3TPA8ZC5HD", "same UID"),
-        ("04112233445580;33445580", "follows from the UID"),
-        ("04112233445580;F-80554433221104", "follows from the UID"),
-        (f"04112233445580;{0x33221104}", "follows from the UID"),
     ],
 )
 def test_bad_row_is_refused_by_line_without_its_code(row, cause):
@@ -71,7 +71,44 @@ def test_bad_row_is_refused_by_line_without_its_code(row, cause):
 def test_guessable_codes_are_refused(make, count):
     rng = random.Random(1)
     with pytest.raises(LocalError, match="could guess them"):
-        require_unguessable([make(rng, number) for number in range(count)], count)
+        require_unguessable({random_uid(rng): make(rng, number) for number in range(count)}, count)
+
+
+@pytest.mark.parametrize("layout", ["{serial}{category}", "{category}{serial}", "RF{serial}{category}"])
+def test_serial_numbers_with_a_category_are_refused(layout):
+    rng, categories = random.Random(1), ("WEEKEND", "FR1DAY", "CREW")
+    codes = {random_uid(rng): layout.format(serial=n, category=rng.choice(categories)) for n in range(1, 1000)}
+    with pytest.raises(LocalError, match="serial numbers"):
+        require_unguessable(codes, len(codes))
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda uid: f"RF26{uid[1:].hex().upper()}",
+        lambda uid: uid[::-1].hex().upper()[:10],
+        lambda uid: f"RF{int.from_bytes(uid)}7",
+        lambda uid: str(int.from_bytes(uid, "little"))[-12:],
+        lambda uid: f"A{int.from_bytes(uid[:5], 'little')}",
+    ],
+)
+def test_codes_that_are_made_from_the_uid_are_refused(make):
+    rng = random.Random(1)
+    with pytest.raises(LocalError, match="any passing phone"):
+        require_unguessable({uid: make(uid) for uid in (random_uid(rng) for _ in range(30))}, 30)
+
+
+def test_decimal_uids_that_a_spreadsheet_has_rounded_are_refused():
+    rng = random.Random(1)
+    with pytest.raises(LocalError, match="rounded the UIDs"):
+        read(f"{int.from_bytes(random_uid(rng)) // 10}0;{random_code(rng)}" for _ in range(10))
+
+
+@pytest.mark.parametrize(
+    "link", ["https://example.org/#", "balance.example.org/#", "example.org/c/", "http://a.org?c="]
+)
+def test_code_is_taken_from_a_link(link):
+    assert read([f"{UIDS[1].hex()};{link}{CODES[0]}"]) == {UIDS[1]: CODES[0]}
 
 
 @pytest.mark.parametrize(("count", "total"), [(1, 1), (2, 2), (3, 3), (2000, 80_000)])
@@ -85,7 +122,7 @@ def test_guessable_codes_are_refused(make, count):
 )
 def test_random_codes_are_accepted(make, count, total):
     rng = random.Random(1)
-    assert require_unguessable([make(rng, number) for number in range(count)], total) is None
+    assert require_unguessable({random_uid(rng): make(rng, number) for number in range(count)}, total) is None
 
 
 @pytest.mark.full
@@ -93,5 +130,5 @@ def test_list_for_the_reference_event():
     rng = random.Random(1)
     listed = {random_uid(rng): random_code(rng) for _ in range(80_000)}
     codes = read(f"{uid[::-1].hex()};{code}" for uid, code in listed.items())
-    require_unguessable(codes.values(), len(codes))
+    require_unguessable(codes, len(codes))
     assert codes == listed
