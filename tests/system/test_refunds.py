@@ -101,7 +101,7 @@ def test_guest_with_only_a_printed_code_is_paid_after_a_rejected_file_and_a_retu
     office.act("payer", "", "Stored the account", name="Riverside e.V.", iban=GERMAN)
     rejected = office.pay(festival)
     phone.reload_until("Transfer sent")
-    office.act("rejected", "Transfers in this file: 1, EUR 15.50", "Nobody has to claim again", file=rejected.name)
+    office.act("rejected", "Transfers in this file: 1, EUR 15.50", "Their claims stay in force", file=rejected.name)
     assert f"Download {rejected.name}" not in office.page.run("document.body.innerText")
     phone.reload_until("Claim received")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -247,12 +248,12 @@ def returned(payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, dr
 
     if bool(payment_ids) == bool(file):
         raise click.UsageError("give either payment ids or --from; nothing was changed")
-    dialogue = ImportDialogue(dry_run)
+    dialogue, returns = ImportDialogue(dry_run), {one: list[Decimal]() for one in payment_ids}
     if file is not None:
         data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of returns")
-        payment_ids = tuple(read_returns(data, dialogue.note))
+        returns = read_returns(data, dialogue.note)
     is_reached = _fetch_entries(venue, network)
-    reversal = record_returns(_connect(venue, **network), payment_ids, review)
+    reversal = record_returns(_connect(venue, **network), returns, review)
     if dry_run:
         dialogue.end_dry_run()
         return

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import asdict
 from datetime import date, datetime
+from decimal import Decimal
 from typing import Any, Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
@@ -138,7 +139,7 @@ def cancel_file(form: Submission) -> Done:
     if suffix not in FILE_METHODS:
         raise LocalError("choose a bank file")
     cancelled = cancel_run(_office(form), name, review, not_submitted=True, file=suffix)
-    return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. Nobody has to claim again: sign a new run.")
+    return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. Their claims stay in force: sign a new run.")
 
 
 @routes.action("/payouts/cancel", "Cancelling the run")
@@ -165,7 +166,7 @@ def returned(form: Submission) -> Done:
         form.confirm("text_preview.html", button="Record", title="Record as returned?", lines=lines, table=table)
         return True
 
-    notes, ids = list[str](), [form.text("payment")]
+    notes, returns = list[str](), {form.text("payment"): list[Decimal]()}
     if not form.flag("payment"):
-        ids = read_returns(form.upload("list", csv_bytes_max=CLAIM_LIST_BYTES_MAX), notes.append)
-    return Done(*reports.return_lines(record_returns(_office(form), ids, review)), "These guests can claim again.")
+        returns = read_returns(form.upload("list", csv_bytes_max=CLAIM_LIST_BYTES_MAX), notes.append)
+    return Done(*reports.return_lines(record_returns(_office(form), returns, review)), "These guests can claim again.")

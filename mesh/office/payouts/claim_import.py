@@ -79,7 +79,8 @@ def read_claims(
     skipped = SkippedRows(sheet)
     rows = [(line, cells) for line, cells in sheet.rows if not _skip(sheet, line, cells, skipped)]
     skipped.report(note)
-    problems, claims, bad_emails = skipped.unusable_cells(), dict[bytes, Claim](), list[int]()
+    problems, claims = skipped.unusable_cells(), dict[bytes, Claim]()
+    bad_emails, bad_bics = list[int](), list[int]()
     for line, cells in rows:
         texts = sheet.texts(cells) | {HOLDER: " ".join(cell_at(cells, index) for index in holder)}
         try:
@@ -95,7 +96,11 @@ def read_claims(
             claim = replace(claim, email=parse_email(texts.get("email", "")))
         except BadPayee:
             bad_emails.append(line)
+        if claim.payee and texts.get("bic") and not claim.payee.bic:
+            bad_bics.append(line)
         claims.setdefault(claim.id, claim)
+    if bad_bics:
+        note(f"BICs that are invalid, or of another country than the IBAN, are not stored: {sheet.places(bad_bics)}.")
     if bad_emails:
         note(f"Invalid email addresses are not stored: {sheet.places(bad_emails)}.")
     if problems or not claims:

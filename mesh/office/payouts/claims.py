@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.office.payouts.claim import SEED_BYTES, BadClaim, Claim, seal_claim
@@ -18,6 +17,7 @@ from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.contacts import Contact, find_contacts
 from mesh.office.payouts.guest_page import CODES, GuestPageClient, GuestPageError, claim_key, page_errors
 from mesh.office.payouts.page_holds import encode_holds
+from mesh.office.payouts.payee import is_bic_of
 from mesh.office.payouts.payer import Payer, make_payer
 from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
@@ -31,7 +31,6 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
-_IN_A_FILE: Final = frozenset({PayoutState.RELEASED, PayoutState.RETURNED, PayoutState.IN_DOUBT})
 _Review = Callable[[Claim], None]
 
 
@@ -129,7 +128,7 @@ class Claims:
 
         listed = read_claims(data, wristbands, self.commitments, unix_ms(), note=note, was_accepted=was_accepted)
         new = [claim for claim in listed if claim.id not in known]
-        merged = (_merge(views, known[claim.id], claim) for claim in listed if claim.id in known)
+        merged = (_merge(known[claim.id], claim) for claim in listed if claim.id in known)
         updated = [claim for claim in merged if claim != known[claim.id]]
         paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
         if not review(preview := Imported(len(new), len(listed) - len(new), Counter(), list(paid), new, len(updated))):
@@ -213,11 +212,10 @@ class Claims:
         return len(ids)
 
 
-def _merge(views: DeviceViews, stored: Claim, listed: Claim) -> Claim:
-    """Take what a row adds to its claim. The bank details must not change while a released file has them."""
-    payouts = views.cards.payouts.of(stored.wristband)
-    is_in_file = any(one.body.claim == stored.id and one.state in _IN_A_FILE for one in payouts)
-    return replace(stored, payee=stored.payee if is_in_file else listed.payee, email=listed.email or stored.email)
+def _merge(stored: Claim, listed: Claim) -> Claim:
+    """Take what a row adds to its claim. A BIC or separators are never changed, because a payout may commit to them."""
+    is_bare = stored.payee is not None and stored.payee == stored.payee.canonical()
+    return replace(stored, payee=listed.payee if is_bare else stored.payee, email=listed.email or stored.email)
 
 
 def _was_paid_for_another(views: DeviceViews, claim: Claim) -> bool:
@@ -260,7 +258,10 @@ def update_payer(venue: Path, typed: Mapping[str, str]) -> Payer | None:
         current = next(iter(claims.store.payers()), None)
         if not typed:
             return current
-        if (payer := make_payer((asdict(current) if current else {}) | dict(typed))) != current:
+        payer = make_payer((asdict(current) if current else {}) | dict(typed))
+        if payer.bic and not is_bic_of(payer.bic, payer.iban):
+            raise PayoutRefused(f"the BIC {payer.bic} is of another country than the IBAN. Nothing was changed")
+        if payer != current:
             claims.store.set_payer(payer)
         return payer
 

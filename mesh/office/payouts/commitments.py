@@ -26,14 +26,11 @@ class Commitments:
         return self._hash("debtor", run, payer.name, payer.iban, payer.bic)
 
     def imported_claim_id(self, wristband: bytes, payee: Payee | None, attempt: int) -> bytes:
-        return self._hash("claim", wristband, _details(payee), attempt)[:CLAIM_ID_BYTES]
+        return self._hash("claim", wristband, _details(payee and payee.canonical()), attempt)[:CLAIM_ID_BYTES]
 
     def _hash(self, *fields: Value) -> bytes:
         return hmac.digest(self._key, encode(list(fields)), "sha256")
 
 
 def _details(payee: Payee | None) -> Value:
-    if payee is None:
-        return None
-    payee = payee.canonical()
-    return [payee.name, payee.account, payee.bic, payee.address]
+    return None if payee is None else [payee.name, payee.account, payee.bic, payee.address]

@@ -104,7 +104,8 @@ class DirectoryOffice:
             claims.fetch()
             payers = complete_payers(options.payers, claims.store.payers())
             exporter = Exporter(claims.store.load(), claims.commitments, replace(options, payers=payers))
-            exports = export_runs(self, partial(self._select, names, options.earlier_runs, claims.store), exporter)
+            select = partial(self._select, names, options.earlier_runs, claims.store)
+            exports = export_runs(self, select, exporter, claims.store.begin_exports)
             released = [export.run for export in exports if export.files is not None]
             entries = directory / f"payouts-{released[-1].name}.entries" if released else None
             if entries is not None and not entries.exists():
@@ -132,7 +133,6 @@ class DirectoryOffice:
         if not runs:
             raise PayoutRefused("no signed run awaits its export. To get a run's files again, name that run")
         self._check_after_restore(views, min(runs, key=lambda run: bool(run.releases)), earlier_runs)
-        store.begin_exports(run.id for run in runs if not run.releases)
         return runs
 
     def _check_after_restore(self, views: DeviceViews, run: Run, stated: str | None) -> None:

@@ -9,19 +9,17 @@ import re
 from typing import Final
 
 from mesh.spreadsheets.columns import match_columns, words_of
-from mesh.spreadsheets.grid import BadSheet, quoted
+from mesh.spreadsheets.grid import BadSheet, cell_at, quoted
 from mesh.spreadsheets.sheet import Sheet
 
 HOLDER: Final = "account holder"
 _NAME: Final = re.compile(r"namen?\b|naam\b|\b(?:(?:pre)?nom|(?:cog)?nome|nombre|apellidos?)\b")
 _HOLDER: Final = re.compile(
-    "holder|owner|payee|benefici|inhaber|empfanger|titula|houder|intestat|account name|name on (?:the )?(?:bank )?acc"
+    "holder|owner|payee|benefici|recipient|pay to|inhaber|empfanger|begunstigt|lautet auf|titula|houder|intestat|"
+    "account name|name on (?:the )?(?:bank )?acc"
 )
-_GUEST: Final = re.compile("guest|gast|ticket|band|bracelet|billet|card|karte")
-_OTHER_DETAIL: Final = re.compile(
-    "add?ress|anschrift|mail|phone|telefon|iban|bic|signature|unterschrift|user ?name|event|"
-    "^(?:bank ?name|name (?:of|der) (?:the |your )?bank|nom de (?:la )?banque)$"
-)
+_DOUBTFUL: Final = re.compile("guest|gast|ticket|band|bracelet|billet|card|karte|add?ress|anschrift")
+_OTHER_NAME: Final = re.compile(r"(?:bank|event|user) ?name|(?:name (?:of|der|\w+er)|nom de)(?: \w+)? (?:bank|banque)")
 _FIRST: Final = re.compile(r"(?:first|given|fore|vor) ?name|prenom|voornaam")
 _LAST: Final = re.compile(r"(?:last|family|sur|nach|familien) ?name|famille|achternaam|apellido|cognome")
 _BARE: Final = re.compile(r"(?:name|nom|naam|nombre|nome)(?: (?:of|des|du) .*(?:holder|inhaber|titulaire).*)?")
@@ -35,20 +33,25 @@ def find_holder_columns(sheet: Sheet) -> list[int]:
         return [sheet.names.index(HOLDER)]
     others = {index for column, index in sheet.columns.items() if column != HOLDER}
     headings = {index: words_of(name) for index, name in enumerate(sheet.names) if index not in others}
-    listed = {index for index in headings if match_columns([sheet.names[index]], [HOLDER])}
-    headings = {index: words for index, words in headings.items() if not _OTHER_DETAIL.search(words)}
-    names = [index for index, words in headings.items() if index in listed or _NAME.search(words)]
+    headings = {index: words for index, words in headings.items() if not _OTHER_NAME.fullmatch(words)}
+    names = [i for i, words in headings.items() if _NAME.search(words) or match_columns([sheet.names[i]], [HOLDER])]
     holders = [index for index, words in headings.items() if _HOLDER.search(words)]
-    certain = [index for index in holders if index in names and not _GUEST.search(headings[index])]
-    candidates = certain or sorted({*names, *holders})
+    certain = [index for index in holders if index in names and not _DOUBTFUL.search(headings[index])]
+    candidates = certain or sorted({*names, *(index for index in holders if _may_have_names(sheet, index))})
     first = [index for index in candidates if _FIRST.search(headings[index]) and not _BOTH.search(headings[index])]
     last = [index for index in candidates if _LAST.search(headings[index]) or _BARE.fullmatch(headings[index])]
     if len(candidates) == 2 and len(first) == len(last) == 1 and first != last:
         return first + last
-    if len(candidates) > 1 or first:
+    if len(candidates) > 1 or first or any(_LAST.search(headings[i]) and not _BOTH.search(headings[i]) for i in last):
         found = " or ".join(quoted(sheet.headings[index]) for index in candidates)
         raise BadSheet(
             f"{sheet.place(sheet.header)}: it is not clear whether {found} is the account holder's whole name. Give "
             f"the right column the heading {HOLDER!r}"
         )
     return candidates
+
+
+def _may_have_names(sheet: Sheet, index: int) -> bool:
+    """Return False for the holder's other details, which all have a digit or an at sign."""
+    filled = [cell for _, cells in sheet.rows if (cell := cell_at(cells, index))]
+    return not all(re.search("[0-9@]", cell) for cell in filled)

@@ -25,7 +25,8 @@ _ACCOUNT_GROUPS: Final = re.compile(r"[A-Z0-9]+(?:(?:, |[-./:# ]+)[A-Z0-9]+)*")
 _NOT_AN_ACCOUNT: Final = re.compile(
     r"""[0-9]+([.,][0-9]+)?E[-+]?[0-9]{1,2}    # a number that a spreadsheet has shortened
     | [0-9]+\.[0-9]{1,2}                       # an amount
-    | (19|20)[0-9]{2}-[01][0-9]-[0-3][0-9].* | [0-3]?[0-9][./][0-3]?[0-9][./](19|20)[0-9]{2}\b.*    # a date
+    | (19|20)[0-9]{2}-[01][0-9]-[0-3][0-9].* | [0-3]?[0-9][./][0-3]?[0-9][./](19|20)?[0-9]{2}(\ .*)?
+    | [0-9]{1,2}[-\ ][A-Z]{3}[-\ ][0-9]{2,4}      # dates
     | .*XXX.*                                  # a masked number
     | [^1-9]* | ([^0-9]*[0-9]){,3}[^0-9]*      # only zeros, or fewer than four digits
     """,
@@ -89,7 +90,7 @@ def parse_payee(name: str, account: str, bic: str = "", address: str = "") -> Pa
     if not bic or bic[4:6] in SEPA_COUNTRIES or _IBAN_START.match(number):
         number = parse_iban(number)
         if number[:2] in SEPA_COUNTRIES:
-            return Payee(name, number, bic if has_bic else "")
+            return Payee(name, number, bic if has_bic and is_bic_of(bic, number) else "")
     elif _ACCOUNT_NUMBER.fullmatch(number):
         number = _one_line(unicodedata.normalize("NFKC", account)).upper().removeprefix("IBAN").lstrip("'#: ")
         number = re.sub("[\u2010-\u2015\u2212]", "-", number)
@@ -114,7 +115,8 @@ def find_fault(payee: Payee) -> BadPayee | None:
         return BadPayee("name", "the account holder's name must be in Latin letters, as the bank spells it")
     account = payee.account
     is_well_formed = len(account) <= PAYEE_ACCOUNT_CHARS_MAX and _ACCOUNT_GROUPS.fullmatch(account)
-    if _IBAN_START.match(account) or (is_well_formed and not _NOT_AN_ACCOUNT.fullmatch(account)):
+    is_number = sum(map(str.isalpha, account)) <= sum(map(str.isdigit, account))
+    if _IBAN_START.match(account) or (is_well_formed and is_number and not _NOT_AN_ACCOUNT.fullmatch(account)):
         return None
     return BadPayee(
         "account", "this is not an account number. If a spreadsheet has changed it, enter it again in a column of text"
@@ -132,6 +134,11 @@ def parse_iban(text: str) -> str:
     if not _ACCOUNT_NUMBER.fullmatch(iban) or not stdnum_iban.is_valid(iban, check_country=False):
         raise BadPayee("account", "the IBAN is not valid: a character is missing or mistyped")
     return iban
+
+
+def is_bic_of(bic: str, iban: str) -> bool:
+    """Return False if they are of different SEPA countries. Territories such as Jersey have only their own BICs."""
+    return bic[4:6] == iban[:2] or bic[4:6] not in SEPA_COUNTRIES
 
 
 def parse_email(text: str) -> str:

@@ -106,6 +106,8 @@ def require_complete(payer: Payer, payees: Iterable[Payee]) -> None:
         raise Refusal(
             f"the bank file needs more of the payer's address or details ({labels}), because {' and '.join(causes)}. ",
             "Nothing was released. ",
-            SetPayer().phrase(f"Run '{{}} {flags}'", "Add them to the account to pay from"),
+            SetPayer().phrase(
+                f"Run '{{}} {flags}', with this account's --name and --iban", "Add them to the account to pay from"
+            ),
             ", then export again",
         )

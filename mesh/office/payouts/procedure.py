@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Final, Protocol, TypeAlias
 
 from mesh.core.currency import Currency
@@ -94,13 +95,17 @@ def sign_runs(office: Office, plan: Plan, commitments: Commitments, run_ids: Seq
     office.append([(Kind.BANK_PAYOUT, payout.encode()) for payout in payouts])
 
 
-def export_runs(office: Office, select: _Select, exporter: Exporter) -> list[Export]:
+def export_runs(
+    office: Office, select: _Select, exporter: Exporter, on_release: Callable[[list[bytes]], None] = lambda _: None
+) -> list[Export]:
     """Release runs if necessary, and return their files. Raises `LocalError` unless all are safe to submit.
 
-    `select` is called once the office has caught up, before anything is signed. It may refuse.
+    `select` is called once the office has caught up, before anything is signed. It may refuse. `on_release` gets the
+    ids of the runs that are about to be released.
     """
     drafts = _draft_exports(office, select, exporter)
     if entries := [entry for draft in drafts if isinstance(draft, _Draft) for entry in draft.entries]:
+        on_release([draft.run_id for draft in drafts if isinstance(draft, _Draft)])
         office.append(entries)
         office.sync()
         with _caught_up(office) as holdings:
@@ -200,16 +205,24 @@ def confirm_run(office: Office, name: str) -> Run:
 
 
 def record_returns(
-    office: Office, payment_ids: Iterable[str], review: Callable[[Reversal], bool] = lambda _: True
+    office: Office, returns: Mapping[str, Sequence[Decimal]], review: Callable[[Reversal], bool] = lambda _: True
 ) -> Reversal:
-    """Restore the balances of returned transfers, if all ids are valid and `review` agrees."""
+    """Restore the balances of returned transfers, if all ids are valid and `review` agrees.
+
+    `returns` has the amounts that a statement shows, if any, by payment id.
+    """
     with office.holdings() as holdings:
         _require_signer(holdings)
         known = {payout.id: payout for payout in holdings.views.cards.payouts.all()}
         currency = event_config(holdings.views).currency
     hint = "it is the end-to-end reference on your bank statement. Nothing was changed"
-    payouts = list(dict.fromkeys(select_by_id(known, text, "payment", hint) for text in payment_ids))
-    for payout in payouts:
+    payouts = {select_by_id(known, text, "payment", hint): amounts for text, amounts in returns.items()}
+    for payout, amounts in payouts.items():
+        if amounts and payout.body.amount_minor not in {amount.scaleb(currency.exponent) for amount in amounts}:
+            raise PayoutRefused(
+                f"payment {payout.id.hex()} was {currency.format(payout.body.amount_minor)}, but the list shows "
+                f"{amounts[0]}. Nothing was changed. If the bank has kept a fee, record this one by its id"
+            )
         if not payout.was_released or payout.state is PayoutState.CANCELLED:
             raise PayoutRefused(
                 f"payment {payout.id.hex()} was cancelled or has not been exported, so the bank cannot have returned "
@@ -218,7 +231,7 @@ def record_returns(
     listed = Counter(payout.body.run for payout in payouts)
     sizes = Counter(one.body.run for one in known.values() if one.was_released and one.body.method is not _DONATION)
     whole_runs = [run_id for run_id, count in listed.items() if count == sizes[run_id] > 1]
-    if review(reversal := Reversal(payouts, currency, whole_runs)):
+    if review(reversal := Reversal(list(payouts), currency, whole_runs)):
         office.append(_reversals((payout for payout in payouts if not payout.is_reversed), ReversalReason.RETURNED))
     return reversal
 

@@ -11,12 +11,13 @@ from datetime import date
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.entries.bank_payout import TERMS_BYTES_MAX, PayoutMethod, PayoutRef, PayoutRelease, split_release
+from mesh.entries.bank_payout import TERMS_BYTES_MAX, BankPayout, PayoutMethod, PayoutRef, PayoutRelease, split_release
 from mesh.errors import PeerError
 from mesh.office.payouts.bank_files import Transfer, encode_pain001, encode_transfers_csv
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.first_terms import as_released
+from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer, require_complete
 from mesh.office.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config, payee_holds
 from mesh.office.payouts.runs import FILE_METHODS, PayoutRefused, Run, short_id
@@ -188,12 +189,15 @@ class Exporter:
                 option("--date", "the execution date"),
                 f". {_NO_FILE}",
             )
-        payers = [one for one in self._payers(payouts) if self._commitments.payer(run.id, one) == terms.payer]
+        known = (version for one in self._payers(payouts) for version in (one, replace(one, bic="")))
+        payers = [one for one in known if self._commitments.payer(run.id, one) == terms.payer]
         if terms.payer and not payers:
             raise PayoutRefused(
                 f"run {run.name} was released with another ",
                 option("--name, --iban or --bic", "account holder, IBAN or BIC"),
-                f", and its files cannot change. Give the same values again. {_NO_FILE}",
+                ", and its files cannot change. ",
+                option("Give the same values again", "Store that account again"),
+                f". {_NO_FILE}",
             )
         candidates: Sequence[Payer | None] = payers or (None,)
         renderings = (self._render(views, run.id, release.created_ms, terms, payer, payouts) for payer in candidates)
@@ -228,10 +232,10 @@ class Exporter:
     def _transfers(self, terms: Terms, payouts: Sequence[SignedPayout]) -> dict[PayoutMethod, list[Transfer]]:
         transfers, missing = defaultdict[PayoutMethod, list[Transfer]](list), list[SignedPayout]()
         for payout in (payout for payout in payouts if payout.body.method is not PayoutMethod.DONATION):
-            body, stored = payout.body, self._claims.get(payout.body.claim)
-            if stored and stored.claim.payee and self._commitments.payee(body.run, stored.claim) == body.payee:
+            body = payout.body
+            if payee := self._signed_payee(body):
                 reference = f"Wristband {wristband_number(body.card)}, {terms.event_name}"
-                transfer = Transfer(payout.id, stored.claim.payee, body.amount_minor, reference)
+                transfer = Transfer(payout.id, payee, body.amount_minor, reference)
                 is_xml = body.method is PayoutMethod.TRANSFER
                 transfers[body.method].append(as_released(transfer, is_xml=is_xml) if terms.version == 1 else transfer)
             else:
@@ -246,6 +250,14 @@ class Exporter:
                 f", and import the same spreadsheets again. If the claims were erased, {otherwise}. {_NO_FILE}",
             )
         return transfers
+
+    def _signed_payee(self, body: BankPayout) -> Payee | None:
+        """The claim may have gained a BIC or separators since the payout was signed."""
+        stored = self._claims.get(body.claim)
+        if stored is None or (payee := stored.claim.payee) is None:
+            return None
+        versions = (replace(stored.claim, payee=one) for one in (payee, payee.canonical()))
+        return next((one.payee for one in versions if self._commitments.payee(body.run, one) == body.payee), None)
 
 
 def _draft(run: Run, terms: Terms, files: BankFiles) -> list[PayoutRelease]:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
+from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -245,7 +246,7 @@ class Aftermath:
         return runs[-1 if step.choice % 3 else step.choice // 3 % len(runs)]
 
     def returned(self, step: PayoutStep) -> None:
-        references = [transfer.reference for transfer in self._bank.transfers if transfer.is_returned]
+        references = {one.reference: [Decimal(one.cents) / 100] for one in self._bank.transfers if one.is_returned}
         self._command(step, "payouts returned", lambda desk: record_returns(desk, references))
 
     def disconnect(self, step: PayoutStep) -> None:
@@ -321,6 +322,6 @@ class Aftermath:
                 cancel_run(desk, name, not_submitted=True)
                 continue
             confirm_run(desk, name)
-            record_returns(desk, {one.id.hex() for one in unreversed if one.was_released} - executed)
+            record_returns(desk, dict.fromkeys({one.id.hex() for one in unreversed if one.was_released} - executed, ()))
             if any(one.state is not PayoutState.CANCELLED and not one.was_released for one in unreversed):
                 cancel_run(desk, name)

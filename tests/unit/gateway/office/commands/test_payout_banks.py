@@ -97,12 +97,16 @@ def test_missing_address_is_asked_for_and_a_later_payer_changes_no_released_file
     assert "with a new email address, BIC or separators: 1" in claim(desk, bands, f"Ann;{BRITISH};NWBKGB2L")
     run = desk.json("run", "--sign")["run"]
     assert "payer's address" in export(desk, code=2) and desk.json("list")["runs"][0]["states"]["pending"]["count"]
+    with open_claims(desk.venue) as claims:
+        assert not claims.store.unfinished_exports(), "nothing was released"
     assert "Town Berlin" in desk.run("payer", *ADDRESS)
     export(desk, "--name=Fest", f"--iban={OTHER_IBAN}")
     (xml,) = contents(desk, "bank").values()
     assert b"<TwnNm>Berlin</TwnNm>" in xml and b"NWBKGB2L" in xml
     desk.run("payer", "--town=Bonn")
-    desk.run("payer", f"--iban={IBAN}")
+    desk.run("payer", "--bic=PSSTFRPP")
+    assert "another country" in desk.run("payer", f"--iban={IBAN}", code=2)
+    desk.run("payer", f"--iban={IBAN}", "--bic=")
     claim(desk, bands, f"Ann;{BRITISH};BARCGB22")
     export(desk, run, out="again")
     assert contents(desk, "again") == contents(desk, "bank")
@@ -122,7 +126,7 @@ def test_run_with_the_first_terms_is_exported_again_after_a_restore(desk, bands,
         desk.run("run", "--sign")
         export(desk)
     (desk.venue / "claims.db").unlink()
-    desk.run("payer", "--name=Fest", f"--iban={OTHER_IBAN}", *ADDRESS, "--id=1")
+    desk.run("payer", "--name=Fest", f"--iban={OTHER_IBAN}", *ADDRESS, "--id=1", "--bic=PSSTFRPP")
     claim(desk, bands, *rows)
     export(desk, out="again")
     files = b"".join(contents(desk, "again").values())
@@ -143,6 +147,8 @@ def test_returns_are_read_from_a_list_and_their_guests_are_to_be_contacted(desk,
     assert "this is every transfer of run" in desk.run("returned", "--from", path, "--dry-run")
     path.write_text(f"{ids[10_00]}\n{'0' * 32}", "ascii")
     assert "no payment has the id" in desk.run("returned", "--from", path, code=2)
+    path.write_text(f"EREF;Betrag\n{ids[10_00]};3,00", "ascii")
+    assert "was EUR 10.00, but the list shows 3.00" in desk.run("returned", "--from", path, code=2)
     path.write_text(f"{ids[10_00]}\n{ids[20_00]}\n{ids[10_00]}", "ascii")
     assert "Returned transfers: 2, EUR 30.00" in desk.run("returned", "--from", path)
     assert "Wrote 3 claims" in desk.run("contacts", "--out", tmp_path / "contacts.csv")
@@ -153,3 +159,26 @@ def test_returns_are_read_from_a_list_and_their_guests_are_to_be_contacted(desk,
         ["ann@example.org", "'=Ann", "10.00", "EUR", returned],
         ["e@example.org", "Ева", "40.00", "EUR", "a SEPA transfer needs the holder's name in Latin letters"],
     ]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("order", [1, -1])
+def test_bic_that_is_added_later_changes_no_file_in_any_order_of_the_lists(desk, bands, order):
+    lists = [
+        [f"Ann;{BRITISH}"],
+        [f"Ann;{BRITISH};NWBKGB2L", f"Bob;{BRITISH}"],
+        [f"Ann;{BRITISH}", f"Bob;{BRITISH};BARCGB22"],
+    ]
+    desk.run("payer", *ADDRESS)
+    for rows in lists[:2]:
+        claim(desk, bands, *rows)
+    desk.run("run", "--sign")
+    export(desk)
+    (desk.venue / "claims.db").unlink()
+    desk.run("payer", "--name=Fest", f"--iban={OTHER_IBAN}", *ADDRESS)
+    for rows in lists[::order]:
+        claim(desk, bands, *rows)
+    export(desk, out="again")
+    assert contents(desk, "again") == contents(desk, "bank") and b"NWBKGB2L" in b"".join(
+        contents(desk, "bank").values()
+    )

@@ -111,13 +111,15 @@ def test_what_the_countries_require_is_asked_for(payer, payee, missing):
     ("payer", "payee", "is_outside_eea"), [(IBAN, IBAN, False), (IBAN, BRITISH, True), (SWISS, IBAN, True)]
 )
 def test_address_and_bic_are_written_if_either_bank_is_outside_the_eea(payer, payee, is_outside_eea):
-    transfers = [Transfer(bytes(16), make_payee("Ann", payee, "NWBKGB2L", "1 High St"), 100, "Wristband")]
+    transfers = [
+        Transfer(bytes(16), make_payee("Ann", payee, bic := f"NWBK{payee[:2]}2L", "1 High St"), 100, "Wristband")
+    ]
     xml = encode_pain001("ab", 0, date(2031, 7, 14), make_payer({"name": "Fest", "iban": payer} | DETAILS), transfers)
     document = pain001_schema().to_dict(xml.decode())["CstmrCdtTrfInitn"]
     (batch,) = document["PmtInf"]
     address = {"StrtNm": "Muehlweg", "BldgNb": "1a", "PstCd": "8001", "TwnNm": "Zuerich", "Ctry": "CH"}
     assert batch["Dbtr"].get("PstlAdr") == (address if is_outside_eea else None)
-    assert batch["CdtTrfTxInf"][0].get("CdtrAgt") == ({"FinInstnId": {"BICFI": "NWBKGB2L"}} if is_outside_eea else None)
+    assert batch["CdtTrfTxInf"][0].get("CdtrAgt") == ({"FinInstnId": {"BICFI": bic}} if is_outside_eea else None)
     assert document["GrpHdr"]["InitgPty"]["Id"] == {"OrgId": {"Othr": [{"Id": "B12345674000"}]}}
 
 

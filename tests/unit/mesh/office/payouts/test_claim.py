@@ -89,6 +89,9 @@ def test_bad_details_name_the_field(details, field):
         *("1,23457E+11", "1.23457e11", "123457E11", "123456789.00", "1234567,0", "123,456,789", "2031-07-04"),
         *(
             "04.07.2031",
+            "12/03/31",
+            "01-Jan-2031",
+            "see email 2031",
             "XXXX1234",
             "****1234",
             "see email",
@@ -129,3 +132,10 @@ def test_only_a_claim_with_an_email_address_needs_a_newer_office():
 def test_bad_email_address(text):
     with pytest.raises(BadPayee):
         parse_email(text)
+
+
+@pytest.mark.parametrize(
+    ("bic", "kept"), [("NWBKGB2L", True), ("RBOSJESH", True), ("COBADEFF", False), ("NWBK", False)]
+)
+def test_optional_bic_is_kept_only_if_it_can_be_the_ibans(bic, kept):
+    assert make_payee("Ann", "GB29NWBK60161331926819", bic).bic == bic * kept

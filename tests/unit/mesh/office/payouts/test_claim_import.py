@@ -87,6 +87,10 @@ def test_a_list_without_accounts_is_refused(text, cause):
         ("Nom;Prénom du titulaire;Nom du titulaire", "Kid;Jörg;Müßig"),
         ("Name;Name on the bank account;Anschrift des Kontoinhabers", "Kid;Jörg Müßig;Weg 1"),
         ("Ticket holder name;Payee", "Kid;Jörg Müßig"),
+        ("Vorname;Nachname;Kontoinhaber (laut IBAN)", "Kid;Berg;Jörg Müßig"),
+        ("Name;Name on bank account (for event refund)", "Kid;Jörg Müßig"),
+        ("Name;Name Ihrer Bank;E-Mail des Empfängers", "Jörg Müßig;DKB;j@example.org"),
+        ("First and last name", "Jörg Müßig"),
         ("Dein Name;Bankname", "Jörg Müßig;DKB"),
         ("Vor- und Nachname", "Jörg Müßig"),
     ],
@@ -105,6 +109,9 @@ def test_the_holder_is_found_beside_other_names(headings, cells):
         "Name;I am the account holder",
         "Kontoinhaber;Name des Empfängers",
         "Vorname;Guest name",
+        "Nom;Titulaire de l'IBAN",
+        "Name;Account holder name and address",
+        "Name;Konto lautet auf",
     ],
 )
 def test_two_columns_that_could_be_the_holder_are_named(headings):
