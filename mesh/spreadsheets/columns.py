@@ -91,7 +91,8 @@ SYNONYMS: Final = {
     # Returned transfers
     "payment id": """end-to-end id, end-to-end reference, end-to-end, e2e id, e2e reference, eref, end-to-end-referenz,
         ende-zu-ende-referenz, kundenreferenz end-to-end, kundenreferenz, référence de bout en bout, payment, reference,
-        referenz, id, verwendungszweck, description, libellé""",
+        referenz, id, verwendungszweck, description, libellé, buchungstext, mededelingen,
+        transactiereferentie, omschrijving""",
     # Suppliers' lists of wristbands
     "uid": """chip uid, nfc uid, tag uid, rfid uid, uid hex, hex uid, uid dec, uid decimal, dec uid, uid reversed,
         uid lsb, uid msb, chip id, tag id, nfc id, rfid, csn, chip, chip serial number, chipnummer, chip uid hex""",

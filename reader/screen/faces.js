@@ -38,7 +38,7 @@ function readerFace(app) {
   return {
     light, sum: amount, guest: attendee, part, table, qr, actions,
     word: light === "plain" ? toSentenceCase(word) : word.toUpperCase(),
-    staff: app.isOwn ? staff : TEXTS.otherScreen,
+    staff: app.isOwn || qr ? staff : TEXTS.otherScreen,
   };
 }
 

@@ -123,7 +123,7 @@ def test_offline_payout_after_the_event_needs_the_managers_pin(tmp_path, stack, 
     assert not {name: problems for name, problems in gallery.problems.items() if problems}
 
 
-def test_guest_link_leaves_the_screen_when_the_next_order_is_entered(tmp_path, stack, require_program):
+def test_guest_link_faces_the_guest_and_leaves_when_the_next_order_is_entered(tmp_path, stack, require_program):
     office = create_office(tmp_path / "event")
     run_ok(VENUE, "edit", "--venue", office, "--guest-page", PAGE)
     till = Reader(enrol(office, "Entrance", "reader", "till"), stack)
@@ -134,3 +134,11 @@ def test_guest_link_leaves_the_screen_when_the_next_order_is_entered(tmp_path, s
         staff.reads(f"Wristband {till.tap('topup 20', image)['wristband']}, access code")
         Fingers(staff.page).touch(*touches)
         assert staff.page.run("document.querySelector('.qr').hidden") and "access code" not in staff.text("body")
+    second = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "second profile"))
+    facing = InspectedScreen(second.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
+    Fingers(staff.page).touch("20")
+    staff.sees("plain", "TOP-UP")
+    till.present("third")
+    facing.page.until("!document.querySelector('.qr').hidden")
+    assert scan(facing, require_program("zbarimg"), tmp_path / "screen.png").startswith(f"{PAGE}#")
+    facing.reads("Scan this to get your balance back")

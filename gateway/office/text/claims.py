@@ -33,7 +33,7 @@ def fetched_text(fetched: Fetched) -> str:
     text += f" Rejected or erased at another copy of the office: {fetched.withdrawn:,}." if fetched.withdrawn else ""
     text += f" Sent it {format_count(fetched.codes_sent, 'printed code')}." if fetched.codes_sent else ""
     if fetched.has_foreign_codes:
-        text += " Its printed codes are from another copy of the office, and were left alone."
+        text += " Its printed codes are from another copy of the office, and were left alone. An import replaces them."
     return text + (f" Skipped as damaged or invalid: {len(fetched.unreadable):,}." if fetched.unreadable else "")
 
 

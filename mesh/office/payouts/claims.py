@@ -1,4 +1,4 @@
-"""What the office does with claims: fetch, import, choose, reject and erase them."""
+"""What the office does with its store of claims: fetch, import, choose, reject and erase them, and set the payer."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ from mesh.shell.service.night import open_holdings
 from mesh.shell.service.notice_text import unix_ms
 from mesh.spreadsheets.grid import Note
 from mesh.views.device_views import DeviceViews
+from mesh.views.night.holdings import Holdings
 from mesh.views.wristbands.number import find_wristband, wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
@@ -105,6 +106,14 @@ class Claims:
         self.store.set_codes_version(version := page.send_list(CODES, codes))
         return 0 if version == before else len(codes)
 
+    def update_page(self, holdings: Holdings) -> None:
+        """Tell the page what is held back, and withdraw the claims that were rejected while it could not be reached."""
+        if self.page is not None:
+            stored, on_page = self.store.load(), self.store.expected_on_page()
+            rejected = (one for one in stored if one.decision is Decision.REJECTED and one.claim.id in on_page)
+            self._withdraw_from_page(holdings.views, rejected)
+            self.page.send_holds(encode_holds(plan_run(holdings, stored), stored))
+
     def _is_valid(self, claim_id: bytes, sealed: bytes) -> bool:
         try:
             return self.store.key.open(sealed).id == claim_id
@@ -128,7 +137,7 @@ class Claims:
 
         listed = read_claims(data, wristbands, self.commitments, unix_ms(), note=note, was_accepted=was_accepted)
         new = [claim for claim in listed if claim.id not in known]
-        merged = (_merge(known[claim.id], claim) for claim in listed if claim.id in known)
+        merged = (self._merge(views, known[claim.id], claim) for claim in listed if claim.id in known)
         updated = [claim for claim in merged if claim != known[claim.id]]
         paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
         if not review(preview := Imported(len(new), len(listed) - len(new), Counter(), list(paid), new, len(updated))):
@@ -137,6 +146,13 @@ class Claims:
         groups = by_wristband([*stored, *map(StoredClaim, new)])
         statuses = (classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
         return replace(preview, statuses=Counter(statuses))
+
+    def _merge(self, views: DeviceViews, stored: Claim, listed: Claim) -> Claim:
+        """Take what a row adds to its claim. A BIC or separators change only to those that a payout commits to."""
+        payouts = (payout.body for payout in views.cards.payouts.of(stored.wristband))
+        is_signed = any(self.commitments.payee(body.run, listed) == body.payee for body in payouts)
+        takes_payee = _is_bare(stored) or (is_signed and not _is_bare(listed))
+        return replace(stored, payee=listed.payee if takes_payee else stored.payee, email=listed.email or stored.email)
 
     @page_errors("The choice is recorded at the office")
     def choose(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> tuple[Claim, list[Claim]]:
@@ -212,10 +228,8 @@ class Claims:
         return len(ids)
 
 
-def _merge(stored: Claim, listed: Claim) -> Claim:
-    """Take what a row adds to its claim. A BIC or separators are never changed, because a payout may commit to them."""
-    is_bare = stored.payee is not None and stored.payee == stored.payee.canonical()
-    return replace(stored, payee=listed.payee if is_bare else stored.payee, email=listed.email or stored.email)
+def _is_bare(claim: Claim) -> bool:
+    return claim.payee is not None and claim.payee == claim.payee.canonical()
 
 
 def _was_paid_for_another(views: DeviceViews, claim: Claim) -> bool:
@@ -243,13 +257,11 @@ def open_claims(venue: Path, page_address: str | None = None, *, use_page: bool 
 
 @contextmanager
 def open_with_views(venue: Path, page: str | None = None, *, use_page: bool) -> Iterator[tuple[Claims, DeviceViews]]:
-    """Afterwards, tell the guest page what is now held back. If it cannot be reached, the next fetch or run does."""
+    """Afterwards, update the guest page. If it cannot be reached, the next fetch does so."""
     with open_claims(venue, page, use_page=use_page) as claims, open_holdings(venue / MANAGER_DIRECTORY) as holdings:
         yield claims, holdings.views
-        if claims.page is not None:
-            stored = claims.store.load()
-            with suppress(GuestPageError):
-                claims.page.send_holds(encode_holds(plan_run(holdings, stored), stored))
+        with suppress(GuestPageError):
+            claims.update_page(holdings)
 
 
 def update_payer(venue: Path, typed: Mapping[str, str]) -> Payer | None:

@@ -19,7 +19,7 @@ _UID_BYTES: Final = 7
 _MANUFACTURERS: Final = (0x04, 0x02)
 """The first byte of the UID of every supported chip, and of an emulated one. It reveals the byte order."""
 _CODE_CHARS: Final = range(1, 65)
-_ZEROS_BY_CHANCE_MAX: Final = 5
+_ROUNDED_ROWS_MIN: Final = 4
 _SHORTENED: Final = re.compile(r"[0-9][.,][0-9]+E\+?[0-9]+", re.IGNORECASE)
 _NOTATIONS: Final[dict[str, Callable[[str], bytes]]] = {
     "hexadecimal": lambda digits: int(digits, 16).to_bytes(_UID_BYTES, "big"),
@@ -88,8 +88,9 @@ def _read_uid(text: str, notation: str) -> bytes | None:
 
 def _are_rounded(uids: Iterable[str]) -> bool:
     """Return True if a spreadsheet has evidently replaced the last digits of decimal UIDs with zeros."""
-    endings = [uid[SPREADSHEET_DIGITS:] for uid in uids if uid.isdigit() and len(uid) > SPREADSHEET_DIGITS]
-    return len("".join(endings)) >= _ZEROS_BY_CHANCE_MAX and not "".join(endings).strip("0")
+    endings = [ending for uid in uids if (ending := re.sub("[^0-9]", "", uid).lstrip("0")[SPREADSHEET_DIGITS:])]
+    rounded = sum(not ending.strip("0") for ending in endings)
+    return rounded >= _ROUNDED_ROWS_MIN and 2 * rounded > len(endings)
 
 
 def _list_error(problems: str) -> LocalError:

@@ -31,14 +31,8 @@ def find_contacts(holdings: Holdings, claims: Sequence[StoredClaim]) -> Iterator
             yield Contact(claim, held.amount_minor, "; ".join(REASON_TEXTS[reason] for reason in held.reasons))
     for card in (card for card in groups if not having(card, ClaimStatus.ACTIVE, ClaimStatus.COMPETING)):
         if amount_minor := assess_payable(views, card, entry_reader(holdings)).amount_minor:
-            claim = max(
-                having(card, ClaimStatus.RETURNED, ClaimStatus.REJECTED) or having(card, *ClaimStatus), key=_time
-            )
-            cause = (
-                "claim was rejected" if statuses[card][claim.id] is ClaimStatus.REJECTED else "transfer was returned"
-            )
-            yield Contact(claim, amount_minor, f"the {cause}, so the guest must claim again")
-
-
-def _time(claim: Claim) -> int:
-    return claim.time_ms
+            ended = having(card, ClaimStatus.RETURNED, ClaimStatus.REJECTED) or having(card, *ClaimStatus)
+            claim = max(ended, key=lambda one: one.time_ms)
+            is_rejected = statuses[card][claim.id] is ClaimStatus.REJECTED
+            cause = "the claim was rejected" if is_rejected else "the transfer was returned"
+            yield Contact(claim, amount_minor, f"{cause}, so the guest must claim again")

@@ -98,7 +98,7 @@ class DirectoryOffice:
     ) -> Exported:
         """Fetch new claims, release runs, and write their files. Call :func:`prepare_directory` first.
 
-        Without `names`, the choice is that of `select_run`. None stands for all runs that await their files.
+        If `names` is empty, `select_run` chooses one. None stands for all runs that await their files.
         """
         with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("No file was written"):
             claims.fetch()

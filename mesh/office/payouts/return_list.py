@@ -1,7 +1,7 @@
 """A list of returned transfers, such as the matching rows of a bank statement.
 
 A statement also lists the outgoing transfer under its id, and recording that would pay the guest twice. So a row with
-an amount is accepted only if it shows that the money came in.
+an amount is accepted only under a heading that is known to suit incoming money, and without any sign of a debit.
 """
 
 from __future__ import annotations
@@ -24,14 +24,18 @@ from mesh.spreadsheets.workbook import is_workbook
 _COLUMNS: Final = ("payment id",)
 _PAYMENT_ID: Final = re.compile(r"(?<![0-9a-f])[0-9a-f]{32}(?![0-9a-f])", re.IGNORECASE)
 _BARE_ID: Final = re.compile(r"[\"' ]*([0-9a-f]{8,32})[\"' ,;]*", re.IGNORECASE)
-_AMOUNT: Final = re.compile(r"(\D{0,6}?)([0-9](?:[0-9.,' \u00a0\u202f]{0,10}[0-9])?)(\D{0,8})")
-_MINUS: Final = re.compile(r"[-(\u2010-\u2015\u2212]|\b(?:S|D|DR|DB)\b")
-_OUT: Final = re.compile(r"\b(?:out|debit|dbit|soll|af)\b|withdraw|outgoing|ausgang|ausgabe|belastung|lastschrift")
-_DIRECTIONS_OUT: Final = re.compile(rf"s|d|dr|db|(?:money |paid )?(?:{_OUT.pattern})\w*")
-_IN: Final = re.compile(
-    r"\b(?:credit|haben|bij|(?:money|paid) in|value)\b|deposit|eingang|gutschrift|"
-    "amount|betrag|montant|umsatz|bedrag|import"
+_AMOUNT: Final = re.compile(r"(\D{0,6}?)([0-9](?:[0-9.,' \u00a0\u202f]{0,20}[0-9])?)(\D{0,10})")
+_CREDIT_AFFIXES: Final = re.compile(r"(?:[+\s€£$]|EUR|CHF|GBP|USD|[DNS][EKO]K|PLN|CZK|CR|C|H)*", re.IGNORECASE)
+_CREDIT_HEADING: Final = re.compile(
+    r"(?:transaction |returned |buchungs)?(?:amount|betrag|umsatz|montant(?: de l operation)?|bedrag|importe|importo|"
+    r"value|credits?(?: amount)?|haben(?:betrag|umsatz)?|eingang|gutschrift|(?:money |paid )?in|deposits?|bij)"
+    r"(?: (?:in |en )?(?:eur|euros?|chf|gbp))?"
 )
+_OUTGOING: Final = re.compile(
+    r"deb[ie]t|dbit|soll|ausgang|abbuch|belast|sorti|withdraw|\b(?:out|outgoing|outbound|sent|emis|af)\b|^(?:s|d|dr|db)$"
+)
+_DIRECTION_WORDS_MAX: Final = 3
+_WENT_OUT: Final = "this money seems to have left your account, so it is not a return"
 _BALANCE: Final = re.compile("balance|saldo|solde|kontostand")
 
 
@@ -39,7 +43,7 @@ def read_returns(data: bytes, note: Note) -> dict[str, list[Decimal]]:
     """Return the amounts that came in, if the list has any, by payment id. A plain list of ids needs no heading."""
     try:
         sheet = find_table(_with_heading(data), _COLUMNS, _COLUMNS, note)
-        if sheet.names == CSV_COLUMNS:
+        if CSV_COLUMNS[0] in sheet.names and 2 * len(set(CSV_COLUMNS) & set(sheet.names)) > len(CSV_COLUMNS):
             raise BadSheet("this is a run's own file, with the transfers that went out: list only the returned ids")
     except BadSheet as error:
         raise LocalError(f"{error}. Nothing was changed") from error
@@ -77,14 +81,16 @@ def _credits(headings: Sequence[str], cells: Sequence[str]) -> list[Decimal]:
     amounts, has_unexplained = [], False
     for heading, cell in zip(headings, map(str.strip, cells), strict=False):
         match = None if _BALANCE.search(heading) else _AMOUNT.fullmatch(cell)
-        amount = match and parse_number(match[2])
-        is_out = bool(match and amount and (_MINUS.search(match[1] + match[3]) or _OUT.search(heading)))
-        is_money = bool(amount and (_IN.search(heading) or _OUT.search(heading) or re.search(r"[.,]\d\d?\b|^-", cell)))
-        if (is_out and is_money) or _DIRECTIONS_OUT.fullmatch(words_of(cell)):
-            raise LocalError("this money left your account, so it is not a return")
-        if amount and _IN.search(heading):
+        amount, words = match and parse_number(match[2]), words_of(cell)
+        is_direction = len(words.split()) <= _DIRECTION_WORDS_MAX and _OUTGOING.search(words)
+        if is_direction or (amount and _OUTGOING.search(heading)) or (cell == "-" and not _OUTGOING.search(heading)):
+            raise LocalError(_WENT_OUT)
+        if match and amount and _CREDIT_HEADING.fullmatch(heading):
+            if not _CREDIT_AFFIXES.fullmatch(match[1] + match[3]):
+                raise LocalError(_WENT_OUT)
             amounts.append(amount)
-        has_unexplained |= is_money
+        elif amount and re.search(r"[.,][0-9]{1,2}\b|^-", cell):
+            has_unexplained = True
     if has_unexplained and not amounts:
         raise LocalError("the headings do not show whether this money came in")
     return amounts

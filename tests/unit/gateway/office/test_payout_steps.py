@@ -6,7 +6,9 @@ from mesh.views.wristbands.payouts import PayoutState
 
 def run(name, state, claim):
     payouts = [SimpleNamespace(state=state, body=SimpleNamespace(card=claim, claim=claim))]
-    return SimpleNamespace(name=name, payouts=payouts, in_state=lambda wanted: payouts * (wanted is state))
+    return SimpleNamespace(
+        name=name, has_valid_file=True, payouts=payouts, in_state=lambda wanted: payouts * (wanted is state)
+    )
 
 
 def test_return_of_an_earlier_transfer_needs_a_claim_but_does_not_hold_up_an_export():

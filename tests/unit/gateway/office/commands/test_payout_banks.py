@@ -167,7 +167,7 @@ def test_bic_that_is_added_later_changes_no_file_in_any_order_of_the_lists(desk,
     lists = [
         [f"Ann;{BRITISH}"],
         [f"Ann;{BRITISH};NWBKGB2L", f"Bob;{BRITISH}"],
-        [f"Ann;{BRITISH}", f"Bob;{BRITISH};BARCGB22"],
+        [f"Ann;{BRITISH};NWBKGB2LXXX", f"Bob;{BRITISH};BARCGB22"],
     ]
     desk.run("payer", *ADDRESS)
     for rows in lists[:2]:

@@ -93,3 +93,15 @@ def test_page_shows_a_competing_claim_that_only_the_office_knows(ended):
     with serving(ended.event.server) as page:
         ended.run("choose", ended.claims()["3000"]["claim"], "--page", page)
     assert "will be transferred" in guest.sign_in().text and "held back" not in guest.page.text
+
+
+@pytest.mark.full
+def test_rejection_while_the_page_is_down_reaches_it_with_the_next_fetch(ended):
+    guest = Guest(ended.event.open_page())
+    guest.claim(IBAN)
+    with serving(ended.event.server) as page:
+        ended.run("fetch", "--page", page)
+    ended.run("reject", ended.claims()["3000"]["claim"], "--no-page")
+    with serving(ended.event.server) as page:
+        ended.run("fetch", "--page", page)
+    assert "Claim received" not in guest.sign_in().text

@@ -90,7 +90,9 @@ def test_a_list_without_accounts_is_refused(text, cause):
         ("Vorname;Nachname;Kontoinhaber (laut IBAN)", "Kid;Berg;Jörg Müßig"),
         ("Name;Name on bank account (for event refund)", "Kid;Jörg Müßig"),
         ("Name;Name Ihrer Bank;E-Mail des Empfängers", "Jörg Müßig;DKB;j@example.org"),
-        ("First and last name", "Jörg Müßig"),
+        ("Beneficiary bank name;Beneficiary name", "DKB;Jörg Müßig"),
+        *((heading, "Jörg Müßig") for heading in ("First and last name", "First & last name", "Voor- en achternaam")),
+        *((heading, "Jörg Müßig") for heading in ("Vorname Nachname", "Name, Vorname", "Nom Prénom", "Prénom Nom")),
         ("Dein Name;Bankname", "Jörg Müßig;DKB"),
         ("Vor- und Nachname", "Jörg Müßig"),
     ],
@@ -112,6 +114,10 @@ def test_the_holder_is_found_beside_other_names(headings, cells):
         "Nom;Titulaire de l'IBAN",
         "Name;Account holder name and address",
         "Name;Konto lautet auf",
+        "Name;Name der Empfängerbank",
+        "Nom;Nom de la banque du bénéficiaire",
+        "Naam;T.n.v.",
+        "Pass holder name;Name on card",
     ],
 )
 def test_two_columns_that_could_be_the_holder_are_named(headings):
@@ -146,3 +152,9 @@ def test_a_row_that_was_paid_under_earlier_rules_can_be_imported_again():
     with pytest.raises(BadClaimList, match="Latin letters"):
         read(text)
     assert read(text, was_accepted=lambda claim: True)[0].payee.name == "Νίκος"
+
+
+@pytest.mark.parametrize("heading", ["Name des Kreditinstituts", "Naam bank", "Surname", "Vorname"])
+def test_a_lone_column_with_another_name_or_a_part_is_not_the_holder(heading):
+    with pytest.raises(BadClaimList, match="not clear whether"):
+        read(f"wristband;iban;{heading}\n3f9a-77c2;{IBAN};Berg")

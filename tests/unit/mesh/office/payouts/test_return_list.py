@@ -35,18 +35,25 @@ def test_ordinary_lists(text, encoding):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (f"reference;amount\n{FIRST};-20.00", "line 2: this money left your account"),
-        (f"EREF;Umsatz;Soll/Haben\n{FIRST};20,00;S", "line 2: this money left your account"),
-        (f"Libellé;Débit\n{FIRST};20,00", "line 2: this money left your account"),
+        (f"reference;amount\n{FIRST};-20.00", "line 2: .* left your account"),
+        (f"EREF;Umsatz;Soll/Haben\n{FIRST};20,00;S", "line 2: .* left your account"),
+        (f"Libellé;Débit\n{FIRST};20,00", "line 2: .* left your account"),
         (f"Date,End to end id,Money out,Money in\n30/12/2031,{FIRST},24,", "left your account"),
         (f"EREF;Ausgang;Eingang\n{FIRST};24,00;", "left your account"),
         (f"EREF;Montant de l'opération\n{FIRST};-19,00", "left your account"),
         (f"EREF;Type;Value\n{FIRST};Debit;19.00", "left your account"),
         (f"EREF;CdtDbtInd\n{FIRST};DBIT", "left your account"),
         *((f"EREF;Betrag\n{FIRST};{cell}", "left your") for cell in ("\u201312,00", "12,00- EUR", "12,00 EUR S")),
-        (f"EREF;Kwota\n{FIRST};-19", "left your account"),
+        *((f"EREF;{heading};Haben\n{FIRST};12;", "left your") for heading in ("Sollbetrag", "Bedrag debet", "Sorties")),
+        *(
+            (f"EREF;Type;Amount\n{FIRST};{cell};12", "left your")
+            for cell in ("Virement émis", "Sent", "Abbuchung", "-")
+        ),
+        *((f"EREF;Amount\n{FIRST};{cell}", "left your") for cell in ("12.00 Dr", "12,00 Soll", "-000000000012.00")),
+        (f"EREF;Kwota\n{FIRST};-19", "do not show whether"),
+        (f"EREF;Betrag (S)\n{FIRST};12,00", "do not show whether"),
         (f"EREF;Uscite;Entrate\n{FIRST};19,00;", "do not show whether"),
-        (f"{','.join(CSV_COLUMNS)}\n{FIRST},Deb,1,CHASUS33,US,Main St,21.00,EUR,Band", "run's own file"),
+        (f"{','.join(CSV_COLUMNS)},entered\n{FIRST},Deb,1,CHASUS33,US,Main St,21.00,EUR,Band", "run's own file"),
         (f"{FIRST}\nrent", "line 2: expected one payment id"),
         ("payment id", "no payment ids"),
         ("name,iban\nAnn,DE89", "missing column 'payment id'"),
