@@ -144,7 +144,7 @@ def run(  # noqa: PLR0913 - one parameter per option
 
 
 @payouts.command()
-@click.argument("names", metavar="[RUN]...", nargs=-1)
+@click.argument("name", metavar="[RUN]...", nargs=-1)
 @venue_option
 @click.option("--all", "all_runs", is_flag=True, help="Export every run that awaits its files.")
 @click.option("--name", "holder", metavar="NAME", help="Holder of the account to pay from, if not the stored payer.")
@@ -165,7 +165,7 @@ def run(  # noqa: PLR0913 - one parameter per option
 @network_options
 @json_option
 def export(  # noqa: PLR0913 - one parameter per option
-    names: tuple[str, ...],
+    name: tuple[str, ...],
     venue: Path,
     *,
     all_runs: bool,
@@ -186,7 +186,7 @@ def export(  # noqa: PLR0913 - one parameter per option
     The office must reach the ledger, to make sure that no other office pays the same money. mDNS can find it too.
     Exporting again gives the same files. RUN may be left out if only one run awaits its export.
     """
-    if names and all_runs:
+    if name and all_runs:
         raise click.UsageError("give either runs or --all; nothing was exported")
     payers = [make_payer({"name": holder or "", "iban": iban or "", "bic": bic})] if holder or iban or bic else []
     today = datetime.now().astimezone().date()
@@ -197,9 +197,9 @@ def export(  # noqa: PLR0913 - one parameter per option
             raise LocalError("not confirmed, so nothing was released")
     prepare_directory(out)
     _fetch_entries(venue, network)
-    exported = _connect(venue, **network).export(None if all_runs else names, options, out, page, use_page=not no_page)
+    exported = _connect(venue, **network).export(None if all_runs else name, options, out, page, use_page=not no_page)
     if as_json:
-        print_json(reports.export_document(exported, as_list=all_runs or len(names) > 1))
+        print_json(reports.export_document(exported, as_list=all_runs or len(name) > 1))
     else:
         echo_lines(reports.export_lines(exported))
 
