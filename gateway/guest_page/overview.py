@@ -80,15 +80,14 @@ class Wording:
     def notices(self, claims: WristbandClaims) -> list[Notice]:
         statement = claims.statement
         payouts = [self._payout_notice(payout) for payout in reversed(statement.payouts) if not payout.is_reversed]
-        holds = dict.fromkeys(self._hold_notice(*hold) for hold in find_holds(claims).items())
+        holds = dict.fromkeys(self._hold_notice(minor, advise_on(why)) for why, minor in find_holds(claims).items())
         notices = [*self._wristband_notices(statement), *holds, *self._claim_notices(claims), *payouts]
         if not notices and not statement.balance_minor:
             return [Notice("plain", _("Nothing to claim"), _("There is no money left on this wristband."))]
         return notices
 
-    def _hold_notice(self, reason: str, amount_minor: int) -> Notice:
-        headline = _("{amount} is held back").format(amount=self.currency.format(amount_minor))
-        return Notice("amber", headline, advise_on(reason))
+    def _hold_notice(self, amount_minor: int, text: str) -> Notice:
+        return Notice("amber", _("{amount} is held back").format(amount=self.currency.format(amount_minor)), text)
 
     def _wristband_notices(self, statement: Statement) -> Iterator[Notice]:
         if statement.unconfirmed_minor:
@@ -98,7 +97,7 @@ class Wording:
         if statement.held_back_minor:
             held = _("{amount} was already spent with a previous wristband. The organiser decides who pays for that.")
             amount = self.currency.format(statement.held_back_minor)
-            yield Notice("amber", _("{amount} is held back").format(amount=amount), held.format(amount=amount))
+            yield self._hold_notice(statement.held_back_minor, held.format(amount=amount))
         if statement.is_replaced:
             text: str = _("Its balance was moved to a new wristband, which has its own access code.")
             if statement.balance_minor:

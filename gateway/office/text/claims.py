@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from gateway.office.text.payouts import STATE_LABELS, Document, local_time, wristband_fields
-from mesh.core.csv_export import NameCell, NumberCell, encode_csv
+from mesh.core.csv_export import NameCell, encode_csv
 from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.formatting.table import format_table
@@ -19,6 +19,7 @@ from mesh.office.payouts.runs import short_id
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
 from mesh.remedies import FetchClaims, advise
 from mesh.views.device_views import DeviceViews
+from mesh.views.register.sales import format_plain_amount
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payouts import PayoutState
 
@@ -140,7 +141,7 @@ def contacts_csv(contacts: Iterable[Contact], currency: Currency, *, decimal_com
             NameCell(wristband_number(claim.wristband)),
             NameCell(claim.email),
             NameCell("" if claim.payee is None else claim.payee.name),
-            NumberCell(currency.format(amount_minor).removeprefix(f"{currency.code} ")),
+            format_plain_amount(amount_minor, currency),
             currency.code,
             reason,
         )

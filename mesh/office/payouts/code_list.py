@@ -21,13 +21,14 @@ _MANUFACTURERS: Final = (0x04, 0x02)
 _CODE_CHARS: Final = range(1, 65)
 _ROUNDED_ROWS_MIN: Final = 4
 _SHORTENED: Final = re.compile(r"[0-9][.,][0-9]+E\+?[0-9]+", re.IGNORECASE)
+_PADDING: Final = re.compile("(?<=^.{14})0+$")
 _NOTATIONS: Final[dict[str, Callable[[str], bytes]]] = {
     "hexadecimal": lambda digits: int(digits, 16).to_bytes(_UID_BYTES, "big"),
     "hexadecimal, in reverse byte order": lambda digits: int(digits, 16).to_bytes(_UID_BYTES, "little"),
     "decimal": lambda digits: int(digits).to_bytes(_UID_BYTES, "big"),
     "decimal, in reverse byte order": lambda digits: int(digits).to_bytes(_UID_BYTES, "little"),
-    "hexadecimal, padded with zeros": lambda digits: bytes.fromhex(re.sub("(?<=^.{14})0+$", "", digits)),
-    "hexadecimal, reversed and padded": lambda digits: bytes.fromhex(re.sub("(?<=^.{14})0+$", "", digits))[::-1],
+    "hexadecimal, padded with zeros": lambda digits: bytes.fromhex(_PADDING.sub("", digits)),
+    "hexadecimal, reversed and padded": lambda digits: bytes.fromhex(_PADDING.sub("", digits))[::-1],
 }
 
 
@@ -45,7 +46,8 @@ def read_codes(data: bytes, note: Note) -> dict[bytes, str]:
         else:
             skipped.add(AS_TOTAL, line)
     skipped.report(note)
-    notation = max(_NOTATIONS, key=lambda name: sum(_read_uid(row["uid"], name) is not None for row in rows.values()))
+    uids = [_uid_digits(row["uid"]) for row in rows.values()]
+    notation = max(_NOTATIONS, key=lambda name: sum(_read_uid(digits, name) is not None for digits in uids))
     codes, problems = _read_rows(sheet, rows, notation)
     if problems := problems | skipped.unusable_cells():
         raise _list_error(format_problems([problems[line] for line in sorted(problems)]))
@@ -61,7 +63,7 @@ def _read_rows(sheet: Sheet, rows: dict[int, dict[str, str]], notation: str) -> 
     """Return the codes by UID, and the errors by line."""
     codes, uids, problems = dict[bytes, str](), dict[str, bytes](), dict[int, str]()
     for line, row in rows.items():
-        uid, code = _read_uid(row["uid"], notation), normalise_printed_code(row["code"])
+        uid, code = _read_uid(_uid_digits(row["uid"]), notation), normalise_printed_code(row["code"])
         if any(map(_SHORTENED.fullmatch, row.values())):
             problem = "a spreadsheet has shortened a number: use the supplier's original file"
         elif uid is None:
@@ -76,9 +78,12 @@ def _read_rows(sheet: Sheet, rows: dict[int, dict[str, str]], notation: str) -> 
     return codes, problems
 
 
-def _read_uid(text: str, notation: str) -> bytes | None:
+def _uid_digits(text: str) -> str:
     groups = re.findall("[0-9a-z]+", re.sub("0x|h$", "", text.lower()))
-    digits = "".join(group.zfill(2) if len(groups) == _UID_BYTES else group for group in groups)
+    return "".join(group.zfill(2) if len(groups) == _UID_BYTES else group for group in groups)
+
+
+def _read_uid(digits: str, notation: str) -> bytes | None:
     try:
         uid = _NOTATIONS[notation](digits) if _UID_BYTES * 2 - 2 <= len(digits) <= _UID_BYTES * 3 else b""
     except (ValueError, OverflowError):

@@ -84,7 +84,7 @@ def make_payee(name: str, account: str, bic: str = "", address: str = "") -> Pay
 def parse_payee(name: str, account: str, bic: str = "", address: str = "") -> Payee:
     """Normalise bank details, or raise :class:`BadPayee`. Stored claims must pass, so new rules go in `find_fault`."""
     name, number, bic = _one_line(name), _compact(account).removeprefix("IBAN"), _compact(bic)
-    has_bic = bic.isascii() and stdnum_bic.is_valid(bic)
+    has_bic = is_valid_bic(bic)
     if not any(map(str.isalpha, name)) or len(name) > PAYEE_NAME_CHARS_MAX:
         raise BadPayee("name", f"the account holder's name is required, in at most {PAYEE_NAME_CHARS_MAX} characters")
     if not bic or bic[4:6] in SEPA_COUNTRIES or _IBAN_START.match(number):
@@ -134,6 +134,10 @@ def parse_iban(text: str) -> str:
     if not _ACCOUNT_NUMBER.fullmatch(iban) or not stdnum_iban.is_valid(iban, check_country=False):
         raise BadPayee("account", "the IBAN is not valid: a character is missing or mistyped")
     return iban
+
+
+def is_valid_bic(bic: str) -> bool:
+    return bic.isascii() and stdnum_bic.is_valid(bic)
 
 
 def is_bic_of(bic: str, iban: str) -> bool:

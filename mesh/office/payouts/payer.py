@@ -11,7 +11,7 @@ from stdnum import bic as stdnum_bic
 
 from mesh.core.text import format_list
 from mesh.limits import PAYEE_NAME_CHARS_MAX
-from mesh.office.payouts.payee import EEA_COUNTRIES, SEPA_COUNTRIES, BadPayee, Payee, parse_iban
+from mesh.office.payouts.payee import EEA_COUNTRIES, SEPA_COUNTRIES, BadPayee, Payee, is_valid_bic, parse_iban
 from mesh.office.payouts.sepa_text import has_sepa_spelling, to_sepa_text
 from mesh.remedies import Refusal, SetPayer, option
 
@@ -67,7 +67,7 @@ def make_payer(typed: Mapping[str, str]) -> Payer:
     if iban[:2] not in SEPA_COUNTRIES:
         raise Refusal(option("--iban must be", "pay from"), " an account in a SEPA country")
     bic, country = stdnum_bic.compact(values.pop("bic")), values.pop("country").upper()
-    if bic and not (bic.isascii() and stdnum_bic.is_valid(bic)):
+    if bic and not is_valid_bic(bic):
         raise Refusal(option("--bic", "this"), " is not a valid BIC, which has 8 or 11 letters and digits")
     if not re.fullmatch("([A-Z]{2})?", country) or country == "UK":
         raise Refusal(option("--country", "the country"), " must be an ISO code of two letters, such as DE or GB")
