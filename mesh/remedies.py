@@ -209,3 +209,7 @@ class CancelRun(Remedy):
 
 class AssignBars(Remedy):
     words, action = "traders assign", "assign bars"
+
+
+class ChargeDuplicates(Remedy):
+    words, action = "tickets charge", "charge the duplicates"

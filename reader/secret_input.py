@@ -1,4 +1,4 @@
-"""Keeping access codes and PINs out of the log, when staff type or scan one in the wrong place."""
+"""Keeping access codes, ticket codes and PINs out of the log, when staff type or scan one in the wrong place."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 from mesh.messages import _
 
 MISPLACED_SECRET: Final = _("check what you entered: an access code or PIN does not belong there")
-_AFTER_KEYWORD: Final = re.compile(r"(?i)((?:\b(?:approve|code|override|sign ?in)\s)|#).+")
+_AFTER_KEYWORD: Final = re.compile(r"(?i)((?:\b(?:approve|code|override|sign ?in|ticket)\s)|#).+")
 _ACCESS_CODE: Final = re.compile(
     r"""
     (.*\#)?[0-9a-f-]{8,}-[0-9a-tv-z]{10}    # the text of a QR code
@@ -18,6 +18,7 @@ _ACCESS_CODE: Final = re.compile(
     re.VERBOSE,
 )
 _CASHIER_PIN: Final = re.compile(r"(?<!\d)(?<!\d-)\d{4,8}(?![\d-])")
+_TICKET_CODE: Final = re.compile(r"\S{16,}|(?=.*[\dA-Z])\S{8,}")
 _MANAGER_PIN: Final = re.compile(r"\d{8}")
 _WRISTBAND_NUMBER: Final = re.compile(r"[0-9a-f-]{4,}")
 
@@ -33,12 +34,19 @@ def without_secrets(line: str) -> str:
 
 
 def without_pins(line: str) -> str:
-    """Like :func:`without_secrets`, for an unknown command, in which any long number may be a cashier's PIN.
+    """Like :func:`without_secrets`, for an unknown command, in which a long number may be a PIN, and a word a ticket.
 
     >>> without_pins("aprove 8264")
     'aprove ...'
+    >>> without_pins("k7m2x9q4w8z3")
+    '...'
     """
-    return _CASHIER_PIN.sub("...", without_secrets(line))
+    return without_tickets(_CASHIER_PIN.sub("...", without_secrets(line)))
+
+
+def without_tickets(line: str) -> str:
+    """Hide a line that is one long word, as a scanner types it."""
+    return "..." if _TICKET_CODE.fullmatch(line.strip()) else line
 
 
 def safe_error(message: str, line: str) -> str:

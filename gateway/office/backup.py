@@ -16,6 +16,7 @@ from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
 from mesh.errors import StorageError, TapmeshError
 from mesh.office.payouts.claim_store import CLAIMS_FILE
+from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.office.voucher_batches import VOUCHERS_DIRECTORY
 from mesh.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
@@ -25,6 +26,7 @@ from mesh.shell.system.files import create_file, require_creatable
 EXPORTS_DIRECTORY: Final = "exports"
 BACKUP_PREFIX: Final = "full-backup"
 _SYSTEM_DEVICES: Final = Path("/var/lib/tapmesh")
+_OFFICE_FILES: Final = (CLAIMS_FILE, EXPORTS_DIRECTORY, VOUCHERS_DIRECTORY, TICKETS_DIRECTORY)
 _CACHES: Final = ("checkpoint.db*", "settlement-views.db*", "backends*.db*")
 _OMITTED: Final = (*_CACHES, f"{DATABASE_FILE}*", "*.db-*", "lock", "lock.*", ".*", f"{BACKUP_PREFIX}*")
 
@@ -61,7 +63,7 @@ def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
     ):
         snapshot = Path(scratch, "snapshot")
         _add_member(archive, venue, "event")
-        for name in (AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, CLAIMS_FILE, EXPORTS_DIRECTORY, VOUCHERS_DIRECTORY):
+        for name in (AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, *_OFFICE_FILES):
             _add_tree(archive, venue / name, f"event/{name}", snapshot)
         if ledger is not None:
             _add_tree(archive, ledger, "ledger", snapshot)

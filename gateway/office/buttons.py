@@ -53,6 +53,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.SignRun: Button("Sign a run", "/payouts#sign"),
     remedies.CancelRun: Button("Go to the runs", "/payouts#runs"),
     remedies.AssignBars: Button("Assign bars", "/traders#assign"),
+    remedies.ChargeDuplicates: Button("Open the ticket credit", "/tickets#duplicates"),
 }
 
 

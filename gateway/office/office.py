@@ -17,6 +17,7 @@ from gateway.office.replica import Loader
 from gateway.office.sync import POLL_S, BackgroundSync
 from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
+from mesh.office.tickets.shop_list import ShopList
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import NetworkSettings
@@ -39,6 +40,8 @@ class Office:
         self.loader = Loader(venue, self.sync, self.acknowledged.forget_cleared)
         self.changed_at = time.monotonic()
         """When a form last changed something. Pages never show an older snapshot."""
+        self.shop_lists: dict[str, ShopList] = {}
+        """The ticket shop's list that was last uploaded, by a random token."""
         self.is_open = False
         self._opening, self._stopping = threading.Lock(), threading.Event()
         self._resources = ExitStack()

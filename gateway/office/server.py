@@ -24,7 +24,7 @@ from gateway.office.jobs import Failed, Job, Jobs, Preview
 from gateway.office.office import Office
 from gateway.office.progress import describe_failure
 from gateway.office.replica import StillLoading
-from mesh.limits import DASHBOARD_CONNECTIONS_MAX, WORKBOOK_BYTES_MAX
+from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.shell.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response
@@ -32,7 +32,7 @@ from mesh.web.origin import is_own_host, is_same_origin
 from mesh.web.pages import PAGE_HEADERS, load_files
 from mesh.web.server import serve_client
 
-BODY_BYTES_MAX: Final = WORKBOOK_BYTES_MAX + TEXT_BYTES_MAX
+BODY_BYTES_MAX: Final = max(WORKBOOK_BYTES_MAX, TICKET_FILE_BYTES_MAX) + TEXT_BYTES_MAX
 JOB_WAIT_S: Final = 0.9
 """A slower job gets a progress page."""
 HEADERS: Final = {

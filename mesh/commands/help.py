@@ -18,6 +18,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
         "catalogue": "Publish the price list.",
         "staff": "Publish the list of cashiers.",
         "stock": "Record deliveries to bars.",
+        "tickets": "Import the credit that guests bought with their tickets.",
         "cases": "Find a wristband; inspect and resolve double spends.",
         "adjust": "Post missing taps, correct amounts, expire balances.",
         "traders": "Assign bars to traders, record payments, issue statements.",
@@ -147,6 +148,11 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh stall open ./crepes --name 'Crêpes Marie' --prices prices.csv",
         "tapmesh stall open ./crepes",
         "tapmesh stall prices new.csv ./crepes",
+    ),
+    "tickets": (
+        "tapmesh tickets import orders.xlsx --product 'Wristband credit' --venue ./event",
+        "tapmesh tickets show --venue ./event",
+        "tapmesh tickets export refunds.csv --venue ./event",
     ),
     "traders": (
         "tapmesh traders assign 'Crêpes Marie' 'Bar A' 'Bar B' --commission 10 --commission-vat 19 --venue ./event",

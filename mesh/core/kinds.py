@@ -124,6 +124,14 @@ class Kind(IntEnum):
     """The value that the following entries give away, with its cashier and supervisor; money lane."""
     FIRST_NIGHT = 65
     """The first night of a device that is enrolled during the event; control lane."""
+    TICKET_LIST = 66
+    """A manager's list of hashed ticket codes and their credit; control lane."""
+    TICKET_LOAD = 67
+    """A till is about to write a ticket's credit to a wristband, or to void that; money lane."""
+    TICKET_SUPPLEMENT = 68
+    """A SUPPLEMENT whose top-up or void is paid by a ticket's credit; money lane."""
+    TICKET_ACK = 69
+    """A till's acknowledgement of TICKET_LIST entries; telemetry lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

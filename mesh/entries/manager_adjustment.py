@@ -43,6 +43,8 @@ class Reason(IntEnum):
     CORRECTION = 4
     OWN_PURCHASES = 5
     """Charges a replacement for what its guest spent with the previous wristband."""
+    DUPLICATE_CREDIT = 6
+    """Takes a ticket's duplicate credit out of the top-ups and the wristband. The subject is its TICKET_LOAD entry."""
 
 
 class GapExtent(NamedTuple):
@@ -174,7 +176,10 @@ def _check_parties(one: ManagerAdjustment) -> None:
         raise BadManagerAdjustment("an adjustment names a gap if, and only if, it is for missing taps")
     if not one.card and (one.wristband_minor or not is_correction):
         raise BadManagerAdjustment("this adjustment needs a wristband")
-    if (one.sales_minor or one.top_ups_minor) and not (is_correction or fills_gap):
+    if one.reason is Reason.DUPLICATE_CREDIT:
+        if one.sales_minor or one.serial is not None or not one.top_ups_minor <= one.wristband_minor <= 0:
+            raise BadManagerAdjustment("a duplicate credit lowers the top-ups, and the wristband by at most as much")
+    elif (one.sales_minor or one.top_ups_minor) and not (is_correction or fills_gap):
         raise BadManagerAdjustment("only corrections and missing taps change sales or top-ups")
     if one.trader_minor and not (is_correction and one.trader):
         raise BadManagerAdjustment("only a correction that names a trader changes what the trader is due")

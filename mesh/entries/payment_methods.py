@@ -24,6 +24,8 @@ class PaymentMethod(IntEnum):
     VOUCHER = 3
     GIVEN = 4
     """Free of charge. Registers record a free order without any tender; reports list it under this method."""
+    TICKET = 5
+    """Credit that was bought with a ticket. It pays only top-ups, and never occurs in a SALE entry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +51,8 @@ PAYMENT_METHODS: Final[Mapping[PaymentMethod, MethodReporting]] = {
     PaymentMethod.VOUCHER: MethodReporting(_("Voucher"), "voucher", fiscal_name="Voucher"),
     PaymentMethod.GIVEN: MethodReporting(_("Given"), "free", fiscal_name="Free", hide_if_unused=True),
 }
-"""Every payment method, in report order."""
-assert PAYMENT_METHODS.keys() == set(PaymentMethod), "every payment method needs a row in PAYMENT_METHODS"
+"""Every method that can pay a sale, in report order."""
+assert {*PAYMENT_METHODS, PaymentMethod.TICKET} == set(PaymentMethod), "every tender needs a row in PAYMENT_METHODS"
 
 PAYMENT_LABELS: Final[Mapping[PaymentMethod, str]] = {method: row.label for method, row in PAYMENT_METHODS.items()}
 

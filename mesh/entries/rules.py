@@ -30,6 +30,8 @@ RULES_REISSUE_CODE: Final = 4
 """A till that reports this version can require an access code for a reissue."""
 RULES_ADJUSTMENTS: Final = 5
 """Adds the rules of :mod:`mesh.views.wristbands.adjustments`."""
+RULES_TICKETS: Final = 5
+"""Adds the rules of :mod:`mesh.views.tickets`."""
 RULES_LATEST: Final = 5
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

@@ -26,7 +26,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.entries.fields import UINT32_MAX, is_int_in
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX, TIME_MS_MAX
@@ -70,7 +70,7 @@ TAKEAWAY: Final = 1
 """Values of `Order.place`. Takeaway orders may have a different VAT rate."""
 
 
-_METHOD_MAX: Final = int(max(PaymentMethod))
+_METHOD_MAX: Final = int(max(PAYMENT_METHODS))
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,8 +45,9 @@ from mesh.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISC
 from mesh.entries.sighting import SIGHTING
 from mesh.entries.staff import STAFF, SUPERVISORS
 from mesh.entries.stock import STOCK
-from mesh.entries.supplement import SUPPLEMENT
+from mesh.entries.supplement import SUPPLEMENT, TICKET_SUPPLEMENT
 from mesh.entries.tap import ABORT, TAP
+from mesh.entries.ticket import TICKET_ACK, TICKET_LIST, TICKET_LOAD
 from mesh.entries.till import TILL
 from mesh.entries.top_up_credit import TOP_UP_CREDIT
 from mesh.entries.trader import ADJUSTED_STATEMENT, TRADER, TRADER_PAYMENT, TRADER_STATEMENT
@@ -67,6 +68,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL),
+    *(TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

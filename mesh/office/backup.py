@@ -6,13 +6,14 @@ import io
 import tarfile
 from pathlib import Path
 
+from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.lock import lock_directory
 
 
 def pack_backup(venue: Path) -> bytes:
-    """Pack the authority and the manager, as `tar` would, while nothing writes to them."""
+    """Pack the authority, the manager and the tickets' orders, as `tar` would, while nothing writes to them."""
     buffer = io.BytesIO()
     with lock_directory(venue / MANAGER_DIRECTORY), tarfile.open(fileobj=buffer, mode="w:gz") as archive:
         archive.add(venue, "event", recursive=False)
@@ -21,6 +22,8 @@ def pack_backup(venue: Path) -> bytes:
         for path in sorted((venue / MANAGER_DIRECTORY).iterdir()):
             if path.is_file() and _is_backed_up(path.name):
                 archive.add(path, f"event/{MANAGER_DIRECTORY}/{path.name}")
+        if (venue / TICKETS_DIRECTORY).exists():
+            archive.add(venue / TICKETS_DIRECTORY, f"event/{TICKETS_DIRECTORY}")
     return buffer.getvalue()
 
 

@@ -15,6 +15,7 @@ from mesh.office.planning.exposure import CloneExposure, CloneThreat, compute_ex
 from mesh.office.planning.exposure_report import BOUND, explain, explain_theft
 from mesh.office.planning.plan import BadPlan, PlannedZone, VenuePlan
 from mesh.office.planning.stolen import ChipKind, StolenDeviceExposure
+from mesh.office.tickets.exposure import TicketExposure
 from mesh.remedies import advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.views.config.document import VenueConfig
@@ -34,7 +35,7 @@ class VenueExposure(NamedTuple):
     explanation: list[str]
 
 
-def venue_exposure(venue: Path, config: VenueConfig) -> VenueExposure:
+def venue_exposure(venue: Path, config: VenueConfig, tickets: TicketExposure | None = None) -> VenueExposure:
     """Estimate the exposure of the enrolled readers and tills under the limits of `config`."""
     bars = [one for one in open_authority(venue / AUTHORITY_DIRECTORY).active_devices() if one.roles & SELLING]
     readers, tills = len(bars), sum(Role.TILL in one.roles for one in bars)
@@ -42,7 +43,8 @@ def venue_exposure(venue: Path, config: VenueConfig) -> VenueExposure:
         readers, tills = READERS_ASSUMED, 1
     draft = PlanDraft(zones=(PlannedZone(config.zones[0], readers),))
     clones, stolen, currency = estimate_exposure(draft, config, {"tills": tills})
-    explanation = [*explain(clones, currency), *explain_theft(clones, stolen, currency), BOUND]
+    of_tickets = [] if tickets is None else tickets.explain(currency)
+    explanation = [*explain(clones, currency), *explain_theft(clones, stolen, currency), *of_tickets, BOUND]
     return VenueExposure(readers, clones.worst.exposure_minor, stolen.total_minor, explanation)
 
 

@@ -99,6 +99,20 @@ SYNONYMS: Final = {
     "code": """printed code, print code, wristband code, access code, refund code, claim code, security code,
         random code, qr code, qr, barcode, pin, password, aufdruck, gedruckter code, zugangscode, code imprimé,
         code d'accès, printed number, print, laser code, laser number, serial number, serial, seriennummer""",
+    # Ticket shops' lists of credit
+    "ticket code": """ticket secret, secret du billet, code du billet, code billet, ticket barcode, barcode, strichcode,
+        code-barres, qr code, code qr, qr, code, ticket number, ticketnummer, numéro de billet, ticket id,
+        ticket, billet""",
+    "credit": """credit amount, wristband credit, cashless credit, guthaben, crédit cashless, top-up, aufladung,
+        recharge, amount, betrag, montant, value, wert, valeur, price, preis, prix""",
+    "order": """order code, bestellnummer, code de commande, order number, order id, order reference, bestellung,
+        numéro de commande, commande""",
+    "position": "position id, id de la position",
+    "status": "statut, order status, payment status, bestellstatus, zahlungsstatus, état",
+    "shop product": "product, produkt, produit, product name, item, article, artikel",
+    "product id": "produkt-id, id produit",
+    "add-on to": "add-on to position id, zusatzprodukt zu position, add-on à la position id",
+    "blocked": "gesperrt, bloqué",
 }
 """Other headings for each column, most specific first. Case, accents, spaces and punctuation do not matter."""
 

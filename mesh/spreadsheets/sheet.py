@@ -125,17 +125,19 @@ def find_table(
     auxiliary: Sequence[str] = (),
     *,
     rows_max: int = TABLE_ROWS_MAX,
+    workbook_scale: int = 1,
 ) -> Sheet:
     """Like :func:`read_sheet`, but leave :meth:`Sheet.note_columns` to the caller.
 
     `auxiliary` columns occur only in other systems' exports. They are matched, but not checked for typos or ties.
-    `rows_max` applies to CSV files.
+    `rows_max` applies to CSV files, and `workbook_scale` multiplies the limits of workbooks.
     """
     search = _HeaderSearch(known, required, auxiliary)
     if isinstance(data, Grid):
         grid = data
     elif is_workbook(data):
-        grid = _pick_worksheet([repair_grid(one, note) for one in read_workbook(data, note)], search, note)
+        grids = read_workbook(data, note, workbook_scale)
+        grid = _pick_worksheet([repair_grid(one, note) for one in grids], search, note)
     else:
         grid = repair_grid(_split_text(decode_list(data, note), search, note, rows_max), note)
     if not grid.rows:

@@ -40,19 +40,19 @@ def is_workbook(data: bytes) -> bool:
     return data.startswith((_ZIP, _COMPOUND_FILE))
 
 
-def read_workbook(data: bytes, note: Note) -> list[Grid]:
-    """Return the visible, non-empty worksheets in order, or raise `BadSheet`."""
+def read_workbook(data: bytes, note: Note, scale: int = 1) -> list[Grid]:
+    """Return the visible, non-empty worksheets in order, or raise `BadSheet`. `scale` multiplies the size limits."""
     if data.startswith(_COMPOUND_FILE):
         is_encrypted = "EncryptedPackage".encode("utf-16-le") in data
         raise BadSheet(_PROTECTED if is_encrypted else "the old .xls format is not supported: save it as .xlsx or CSV")
     try:
-        parts = _unpack(data)
+        parts = _unpack(data, scale * WORKBOOK_XML_BYTES_MAX)
         if b"encryption-data" in parts.get("meta-inf/manifest.xml", b""):
             raise BadSheet(_PROTECTED)
         if XLSX_WORKBOOK in parts:
-            layouts = survey_xlsx(parts)
+            layouts = survey_xlsx(parts, scale)
         elif ODS_CONTENT in parts and b"spreadsheet" in parts.get("mimetype", b""):
-            layouts = survey_ods(parts)
+            layouts = survey_ods(parts, scale)
         else:
             raise BadSheet("the file is neither an .xlsx nor an .ods workbook: save it as one of these, or as CSV")
         return _read_sheets(_pack(parts), layouts, note)
@@ -60,16 +60,16 @@ def read_workbook(data: bytes, note: Note) -> list[Grid]:
         raise BadSheet(_DAMAGED) from error
 
 
-def _unpack(data: bytes) -> dict[str, bytes]:
+def _unpack(data: bytes, bytes_max: int) -> dict[str, bytes]:
     """Return the archive's XML parts by lower-case name. Pictures stay packed."""
     if data.count(_ZIP_DIRECTORY_ENTRY) > WORKBOOK_PARTS_MAX:
         raise BadSheet(f"the workbook has too many sheets and pictures; the limit is {WORKBOOK_PARTS_MAX}")
     with zipfile.ZipFile(io.BytesIO(data)) as archive:
         members = [part for part in archive.infolist() if part.filename.lower().endswith((".xml", ".rels", "mimetype"))]
-        if sum(part.file_size for part in members) > WORKBOOK_XML_BYTES_MAX:
+        if sum(part.file_size for part in members) > bytes_max:
             raise BadSheet(
-                f"the workbook is too large when unpacked; the limit is {WORKBOOK_XML_BYTES_MAX // 2**20} MiB, "
-                "so copy the list to a new workbook"
+                f"the workbook is too large when unpacked; the limit is {bytes_max // 2**20} MiB, "
+                "so copy the list to a new workbook, or save it as CSV"
             )
         parts = {}
         for member in members:

@@ -67,8 +67,9 @@ def _uncalculated(formula: str) -> Shown:
 class _Budget:
     """The size limits, which all sheets of a workbook share."""
 
-    def __init__(self) -> None:
+    def __init__(self, scale: int) -> None:
         self._rows = self._cells = self._area = 0
+        self._rows_max, self._cells_max = scale * WORKBOOK_ROWS_MAX, scale * WORKBOOK_CELLS_MAX
 
     def add(self, layout: Layout, height: int, width: int, cell_count: int) -> None:
         """Count filled cells that extend a sheet to at least this height and width."""
@@ -77,12 +78,12 @@ class _Budget:
         self._rows += height > layout.height
         self._cells += cell_count
         layout.height, layout.width = height, width
-        if self._rows > WORKBOOK_ROWS_MAX or self._cells > WORKBOOK_CELLS_MAX:
+        if self._rows > self._rows_max or self._cells > self._cells_max:
             raise BadSheet(
-                f"the workbook is too large; the limit is {WORKBOOK_ROWS_MAX} rows and {WORKBOOK_CELLS_MAX} filled "
+                f"the workbook is too large; the limit is {self._rows_max} rows and {self._cells_max} filled "
                 "cells in all its sheets, so copy the list to a new workbook, or save it as CSV"
             )
-        if self._area > WORKBOOK_CELLS_MAX * _SPARSE_FACTOR:
+        if self._area > self._cells_max * _SPARSE_FACTOR:
             raise BadSheet(
                 f"the workbook's cells reach to row {height} and column {width}, which is beyond the size limit: "
                 "delete the cells far from the list, or copy the list to a new workbook"
@@ -92,10 +93,10 @@ class _Budget:
 # --- Office Open XML (.xlsx) ------------------------------------------------------------------------------------
 
 
-def survey_xlsx(parts: Mapping[str, bytes]) -> dict[str, Layout]:
+def survey_xlsx(parts: Mapping[str, bytes], scale: int = 1) -> dict[str, Layout]:
     """Return the layout of each sheet by name. Raises `BadSheet` if the sheets are too large."""
     targets = {link.get("Id"): link.get("Target", "") for link in fromstring(parts["xl/_rels/workbook.xml.rels"])}
-    formats, budget = _xlsx_formats(parts.get("xl/styles.xml", b"<none/>")), _Budget()
+    formats, budget = _xlsx_formats(parts.get("xl/styles.xml", b"<none/>")), _Budget(scale)
     workbook, layouts = fromstring(parts[XLSX_WORKBOOK]), {}
     is_calculated = all(workbook.find(f"{{*}}calcPr[@fullCalcOnLoad='{yes}']") is None for yes in ("1", "true"))
     for sheet in workbook.iterfind("{*}sheets/{*}sheet"):
@@ -166,9 +167,9 @@ def _position(reference: str) -> tuple[int, int]:
 # --- OpenDocument (.ods) ----------------------------------------------------------------------------------------
 
 
-def survey_ods(parts: Mapping[str, bytes]) -> dict[str, Layout]:
+def survey_ods(parts: Mapping[str, bytes], scale: int = 1) -> dict[str, Layout]:
     """Return the layout of each sheet by name. Raises `BadSheet` if the sheets are too large."""
-    layouts, layout, budget, row = {}, Layout(), _Budget(), 0
+    layouts, layout, budget, row = {}, Layout(), _Budget(scale), 0
     for element in _elements(parts[ODS_CONTENT], (f"{_TABLE}table", f"{_TABLE}table-row")):
         if element.tag == f"{_TABLE}table":
             layouts[element.get(f"{_TABLE}name", "")] = layout

@@ -54,6 +54,7 @@ from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.views.settlement.approvals import ApprovalsView
 from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from mesh.views.settlement.online_checks import OnlineChecksView
+from mesh.views.tickets.view import TicketsView
 from mesh.views.wristbands.caps import TillTotalsView
 from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.views.wristbands.published_proofs import PublishedProofsView
@@ -101,6 +102,7 @@ class DeviceViews:
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
         self.vouchers = VouchersView(self.trust, tables)
+        self.tickets = TicketsView(self.cards, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
         self.reissue_overrides = ReissueOverridesView(tables)
         self.giveaways = GiveawaysView(self.trust, tables)
@@ -110,7 +112,7 @@ class DeviceViews:
         self.health = HealthView(tables)
         self.tap_durations = TapDurationsView(self.trust, tables)
         self.proofs = PublishedProofsView(root, tables)
-        self.urgent_updates = UrgentUpdatesView(root, self.cards, tables)
+        self.urgent_updates = UrgentUpdatesView(root, self.cards, tables, self.tickets)
         self.list_updates = ListUpdatesView(self.trust)
         self.confirmations = ConfirmationsView(self.trust, tables)
         self.rules = RulesView()
@@ -152,6 +154,8 @@ class DeviceViews:
                 self.giveaways.fold(run, genesis)
                 self.totals.fold(run, genesis)
                 self.closes.fold_money(run)
+            if Role.TILL in genesis.certificate.roles:
+                self.urgent_updates.forget(self.tickets.fold_loads(run))
             self.urgent_updates.fold_aborts(run)
             return self._report(self.cards.fold(run))
         self.trust.fold(run)
@@ -166,6 +170,7 @@ class DeviceViews:
             self.health.fold(run, genesis)
             self.tap_durations.fold(run, genesis)
             self.confirmations.fold(run, genesis)
+            self.tickets.fold_acks(run, genesis)
         return []
 
     def _fold_taps(
@@ -275,6 +280,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     **{kind: partial(_fold_manager_claim, kind) for kind in MANAGER_CLAIM_KINDS},
     **{kind: partial(_fold_payout, kind) for kind in PAYOUT_KINDS},
     Kind.SIGHTING: lambda views, entry: views.cards.fold_sighting(*entry.with_roles),
+    Kind.TICKET_LIST: lambda views, entry: views.tickets.fold_list(*entry.with_roles),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
 }
 _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS

@@ -10,6 +10,7 @@ from mesh.entries.bank_payout import BankPayout, PayoutMethod
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.device_views import DeviceViews
 from mesh.views.missing_taps import ReadEntry, wristband_source
+from mesh.views.tickets.duplicates import held_duplicates
 from mesh.views.wristbands.account import WristbandAccount
 from mesh.views.wristbands.case_status import find_resolution
 from mesh.views.wristbands.decisions import blocking_conflicts
@@ -30,6 +31,7 @@ class Hold(StrEnum):
     MISSING_TAPS = "missing_taps"
     """The only reason that a manager may override. The amount allows for what the wristband's records show."""
     RESERVED = "reserved"
+    DUPLICATE_CREDIT = "duplicate_credit"
     RIVAL_PAYOUT = "rival_payout"
     PAYOUT_IN_DOUBT = "payout_in_doubt"
     OVERDRAWN = "overdrawn"
@@ -41,6 +43,7 @@ HOLD_TEXTS: Final = {
     Hold.DOUBLE_REISSUE: "the balance comes from a wristband that was replaced twice",
     Hold.MISSING_TAPS: "some of the wristband's taps have not arrived",
     Hold.RESERVED: "money is reserved for an unfinished order, such as a cash payout",
+    Hold.DUPLICATE_CREDIT: "the balance includes a ticket's credit that was loaded twice",
     Hold.RIVAL_PAYOUT: "another run pays the same balance",
     Hold.PAYOUT_IN_DOUBT: "a payout signed by a revoked or untrusted manager may already have paid the balance",
     Hold.OVERDRAWN: "the balance has fallen since the payout was signed",
@@ -81,6 +84,7 @@ def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Pay
         Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
         Hold.MISSING_TAPS: statement.has_gaps,
         Hold.RESERVED: bool(views.approvals.open(card)),
+        Hold.DUPLICATE_CREDIT: bool(held_duplicates(views.tickets, card)),
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
         Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
     }

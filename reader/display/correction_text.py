@@ -23,6 +23,8 @@ def correction_result(screen: Green, currency: Currency, cash_increment: int) ->
     adjustment = screen.intent.adjustment
     if adjustment is None or not adjustment.top_up:
         return ""
+    if screen.intent.credit is not None:
+        return _("Return no cash. The ticket's credit can be loaded again.")
     if screen.intent.info is not TOP_UP_VOID:
         text = _("The guest pays {amount} in total.")
     elif screen.already_paid:

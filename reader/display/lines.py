@@ -98,6 +98,7 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
                 "ms": round(milliseconds, 3),
                 "already": already,
                 **({"method": "card"} if intent.is_paid_by_card else {}),
+                **({"method": "ticket"} if intent.credit else {}),
             }
         case events.OrderSettled():
             return "paid", payment_text.settled_fields(screen)

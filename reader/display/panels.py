@@ -22,7 +22,7 @@ from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of
 from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
-from reader.display.variants import in_context
+from reader.display.variants import for_ticket, in_context
 from reader.messages import NOT_CHARGED
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import BALANCE_SYNC, CREDIT, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
@@ -31,7 +31,7 @@ from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
 from reader.tap.phases import Acknowledging, Armed, ConfirmingServed, Idle, Phase, Unfinished
 from reader.tap.state import TapState
-from reader.tap.torn_credits import ASK_KEPT
+from reader.tap.torn_credits import question_about
 from reader.tap.venue_views import NO_CURRENCY
 from reader.wristbands.authorisation import DeclineReason
 
@@ -167,7 +167,8 @@ def _idle(
     if (top_up := state.open_question) is not None:
         amount, answers = currency.format(top_up.cash_minor or top_up.amount_minor), (Choice.SERVED, Choice.NOT_SERVED)
         request = _("Please tap your wristband again.")
-        return Panel(Light.AMBER, _("MONEY KEPT?"), amount, request, ASK_KEPT, (*answers, *new_orders))
+        title = _("MONEY KEPT?") if top_up.credit is None else _("WRISTBAND KEPT?")
+        return Panel(Light.AMBER, title, amount, request, question_about(top_up), (*answers, *new_orders))
     green_now = state.phase.intent.tap_id if isinstance(state.phase, Acknowledging) else b""
     if unseen := [intent for intent in state.committed_intents if intent.tap_id != green_now]:
         return _paid_before_restart(unseen[-1], currency, (Choice.SERVED, *new_orders))
@@ -207,6 +208,8 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         attendee, staff = _("Please pay."), sentences(why, products_of(basket), previous)
     elif basket.corrects is not None:
         staff = correction_prompt(basket, currency)
+    elif basket.credit is not None:
+        staff = sentences(basket.info.instruction, basket.note, previous)
     elif basket.info is CREDIT:
         staff = sentences(_("Credit without receipt: this adds to the balance."), previous)
     elif basket.card and basket.is_refund and not pays_guest:
@@ -243,6 +246,7 @@ def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str,
     order, amount = order_text(intent, currency), _amount(intent.amount_minor, currency)
     notice, is_void = TapNotice.PAID_BEFORE_RESTART, intent.info is TOP_UP_VOID
     if variant := operation_variant(notice, intent.operation, order, is_refund=intent.is_refund, is_void=is_void):
+        variant = for_ticket(variant) if intent.credit else variant
         staff = sentences(capitalise(variant), payment_text.cash_text(intent.cash_minor, currency))
         return Panel(Light.AMBER, _("ALREADY DONE"), amount, _("Already completed."), staff, choices)
     text = _("Serve the order, then {confirm}. The {order} was paid before the restart.")

@@ -73,6 +73,26 @@ _FOR_VOID: Final[Mapping[str, Message]] = {
     ),
 }
 """For the void of a top-up, which is authorised as a payout."""
+_FOR_TICKET: Final[Mapping[str, Message]] = {
+    (
+        "Tap the wristband again before you return any money: it may already have the {order}. You can serve other "
+        "guests meanwhile."
+    ): _("Tap the wristband again: it may already have the {order}. You can serve other guests meanwhile."),
+    "Leave the money in the till. The {order} is recorded once the wristband shows it at a bar or till.": _(
+        "The {order} is recorded once the wristband shows it at a bar or till."
+    ),
+    "MONEY KEPT": _("WRISTBAND KEPT"),
+    "{order} cancelled. It will not be paid out, even if the wristband shows it.": _(
+        "{order} cancelled. Destroy that wristband, then scan the ticket again."
+    ),
+    "An earlier, unfinished {order} has been cancelled. It was not charged.": _(
+        "An earlier {order} did not reach this wristband. Scan that ticket again."
+    ),
+    "{order} was completed before the restart. Return any cash still owed, then {confirm}.": _(
+        "{order} was completed before the restart. Do not repeat it. To continue, {confirm}."
+    ),
+}
+"""For a ticket's credit, which involves no cash."""
 _AT_A_TILL: Final[Mapping[str, Message]] = {
     "Send the guest to a till: the data on this wristband is damaged.": _(
         "Replace this wristband: its data is damaged."
@@ -215,9 +235,15 @@ def in_context(text: str, tap: Basket | Intent | Amber | None, abilities: Abilit
     """Adapt a text about a tap to its operation and to this register's roles."""
     if Role.TILL in abilities.roles:
         text = substitute(text, _AT_A_TILL)
-    if tap is None or tap.operation in _CHARGES:
+    if tap is not None and (tap.is_ticket if isinstance(tap, Amber) else tap.credit is not None):
+        text = for_ticket(text)
+    elif tap is None or tap.operation in _CHARGES:
         return text
     return substitute(substitute(text, _FOR_VOID) if tap.info is TOP_UP_VOID else text, _WITHOUT_CHARGE)
+
+
+def for_ticket(text: str) -> str:
+    return substitute(text, _FOR_TICKET)
 
 
 def on_page(text: str) -> str:

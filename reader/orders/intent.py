@@ -15,7 +15,8 @@ from mesh.entries.packed_record import MAC_RECORD_BYTES
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.supplement import Supplement, decode_supplement
 from mesh.entries.tap_body import ABOUT_BYTES, TAP_ID_BYTES, AbortBody, TapBody
-from mesh.entries.transaction import CREDITS
+from mesh.entries.ticket import CreditPart, TicketLoad
+from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, decode_record, record_hash
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
@@ -23,6 +24,7 @@ from reader.orders.operations import (
     BALANCE_SYNC,
     CASH_DIRECTIONS,
     CREDIT,
+    TICKET_CREDIT,
     TOP_UP_VOID,
     WITHOUT_RECEIPT,
     OperationInfo,
@@ -68,6 +70,8 @@ class Basket:
     is_overridden: bool = False
     """True if a manager's PIN was entered with the order."""
     supervisor: int = 0
+    credit: CreditPart | None = None
+    """The ticket's credit that this top-up loads, or that this void frees."""
 
     @property
     def corrected_minor(self) -> int:
@@ -90,7 +94,7 @@ class Basket:
         """The cash that the drawer gains by rounding a top-up, issue or payout that has no `order`."""
         if self.corrects is not None:
             return self.corrects.rounding_for(self.corrected_minor, self.cash_increment)
-        cash_minor = CASH_DIRECTIONS.get(self.operation, 0) * self.amount_minor
+        cash_minor = 0 if self.credit else CASH_DIRECTIONS.get(self.operation, 0) * self.amount_minor
         return round_cash(cash_minor, self.cash_increment) - cash_minor
 
     @property
@@ -128,7 +132,7 @@ class Basket:
 
     def is_same_order(self, intent: Intent) -> bool:
         """Return True if this basket looks like the intent's order entered again."""
-        if self.operation is not intent.operation or self.about != intent.about:
+        if self.operation is not intent.operation or self.about != intent.about or self.credit != intent.credit:
             return False
         if (self.corrects is not None or intent.info is TOP_UP_VOID) and self.adjustment != intent.adjustment:
             return False
@@ -230,6 +234,10 @@ class Intent:
         return self.order is not None and self.order.top_up is not None
 
     @property
+    def credit(self) -> CreditPart | None:
+        return None if self.supplement is None else self.supplement.credit_part
+
+    @property
     def info(self) -> OperationInfo:
         return _info(self)
 
@@ -261,6 +269,14 @@ class Intent:
             self.tap_id, self.operation, self.amount_minor, self.witness, self.written, self.document, self.about
         ).encode()
 
+    def ticket_load(self) -> TicketLoad | None:
+        """Return the entry that announces this tap, if a ticket's credit pays it."""
+        if (credit := self.credit) is None:
+            return None
+        amount_minor, written = CASH_DIRECTIONS[self.operation] * self.amount_minor, self.written[:RECORD_BYTES]
+        record = record_hash(written)[:HASH_PREFIX_BYTES], decode_record(written).seq
+        return TicketLoad(*credit, amount_minor, self.card, self.tap_id, *record)
+
     def abort_body(self) -> bytes:
         return AbortBody(self.tap_id, record_hash(self.written)).encode()
 
@@ -268,6 +284,8 @@ class Intent:
 def _info(tap: Basket | Intent) -> OperationInfo:
     if tap.operation is Operation.PAYOUT and tap.adjustment is not None:
         return TOP_UP_VOID
+    if tap.credit is not None:
+        return TICKET_CREDIT
     if tap.operation is Operation.REFUND and tap.order is None:
         return CREDIT
     if tap.operation is Operation.REISSUE and tap.about and decode_record(tap.about).card == tap.card:

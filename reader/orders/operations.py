@@ -74,6 +74,14 @@ TOP_UP_VOID: Final = OperationInfo(
     "top-up void", _("top-up void of {amount}"), Handover.NOTHING, _("VOID TOP-UP"), _("VOIDED")
 )
 """A payout that takes back all or part of a top-up. No money is returned before its result is shown."""
+TICKET_CREDIT: Final = OperationInfo(
+    "top-up",
+    _("ticket credit of {amount}"),
+    Handover.NOTHING,
+    _("TICKET CREDIT"),
+    _("TOPPED UP"),
+    _("Paid with the ticket: take no cash."),
+)
 BALANCE_SYNC: Final = OperationInfo(
     "reissue", _("balance sync of {amount}"), Handover.NOTHING, _("SYNC BALANCE"), _("READY TO USE")
 )

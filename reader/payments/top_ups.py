@@ -35,7 +35,8 @@ NOT_POSSIBLE: Final = handler.PaymentNotice(
 
 def is_cash_top_up(basket: Basket) -> bool:
     """Return True for a new top-up or issue that a tap would now record as paid in cash."""
-    return basket.order is None and basket.corrects is None and basket.operation in TOP_UPS and basket.amount_minor > 0
+    is_new = basket.order is None and basket.corrects is None and basket.credit is None
+    return is_new and basket.operation in TOP_UPS and basket.amount_minor > 0
 
 
 def pay_top_up(request: handler.Pay, basket: Basket, context: handler.PaymentContext) -> handler.PaymentStep | None:
@@ -43,7 +44,7 @@ def pay_top_up(request: handler.Pay, basket: Basket, context: handler.PaymentCon
     if basket.order is not None and basket.order.is_card_refund:
         is_card = request.method is PaymentMethod.CARD
         return handler.AwaitTerminal(basket.order) if is_card else handler.PaymentRejected(CARD_REFUND_DUE)
-    if basket.corrects is not None:  # It keeps the method of its top-up.
+    if basket.corrects is not None or basket.credit is not None:  # Its method is not for staff to choose.
         return handler.AwaitWristband(basket)
     if basket.operation not in TOP_UPS or not basket.amount_minor:
         return None
@@ -93,6 +94,8 @@ def tap_supplement(basket: Basket) -> Supplement | None:
     if basket.order is not None and basket.is_paid_by_card:
         return Supplement(basket.order.content.cashier, PaymentMethod.CARD, basket.order.payments[0].reference)
     supplement = Supplement(basket.cashier, rounding_minor=basket.rounding_minor, supervisor=basket.supervisor)
+    if basket.credit is not None:
+        return replace(supplement, method=PaymentMethod.TICKET, reference=basket.credit.encode())
     if basket.corrects is not None:
         return replace(supplement, method=basket.corrects.payment.method, reference=basket.corrects.payment.reference)
     has_cashier = bool(basket.cashier) and basket.operation in WITHOUT_RECEIPT

@@ -15,7 +15,7 @@ from mesh.core.text import printable
 from mesh.messages import _
 from mesh.shell.service.status_text import truncate
 from mesh.shell.system.alerts import Alert, Alerts
-from reader.secret_input import without_secrets
+from reader.secret_input import without_secrets, without_tickets
 
 _WARNING_S: Final = 3600.0
 _ORDERS_SHOWN: Final = 5
@@ -26,7 +26,9 @@ def report_stale_orders(orders: Sequence[str], show: Callable[[str], None], aler
     """Tell staff which `orders` were discarded: now through `show`, and for an hour in `tapmesh status`."""
     if not orders:
         return
-    listed = "; ".join(truncate(printable(without_secrets(order)), _ORDER_CHARS) for order in orders[:_ORDERS_SHOWN])
+    listed = "; ".join(
+        truncate(printable(without_tickets(without_secrets(order))), _ORDER_CHARS) for order in orders[:_ORDERS_SHOWN]
+    )
     if len(orders) > _ORDERS_SHOWN:
         listed += f" (+{len(orders) - _ORDERS_SHOWN})"
     notice = _(

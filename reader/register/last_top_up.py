@@ -113,6 +113,8 @@ async def build_correction(device: Device, corrected_minor: int, currency: Curre
     if not change_minor:
         text = _("the last top-up is already {amount}. Nothing was changed")
         raise RegisterError(text.format(amount=currency.format(corrected_minor)))
+    if corrected_minor and top_up.payment.method is PaymentMethod.TICKET:
+        raise RegisterError(_("the last top-up was a ticket's credit, which can only be voided in full"))
     if change_minor > 0 and top_up.payment.method is PaymentMethod.CARD:
         text = _("the last top-up was paid by card. To raise it, make another top-up of {amount}")
         raise RegisterError(text.format(amount=currency.format(change_minor)))
@@ -121,7 +123,9 @@ async def build_correction(device: Device, corrected_minor: int, currency: Curre
         refusal = above_cap(TillCap.TOP_UP, Operation.TOP_UP, corrected_minor, ZERO_TOTALS, config.caps, currency)
         raise RegisterError(refusal.staff)
     operation = Operation.TOP_UP if change_minor > 0 else Operation.PAYOUT
-    return NewOrder(operation, abs(change_minor), card=top_up.record.card, corrects=top_up)
+    return NewOrder(
+        operation, abs(change_minor), card=top_up.record.card, corrects=top_up, credit=top_up.payment.credit_part
+    )
 
 
 async def _find_correctable(device: Device) -> RecordedTopUp:

@@ -15,7 +15,7 @@ from mesh.device.history import main_branches, returned_branches
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.receipt_print import decode_print
 from mesh.entries.sale import Order, SaleBody, decode_sale, open_amount_line
-from mesh.entries.supplement import decode_supplement
+from mesh.entries.supplement import SUPPLEMENT_KINDS, decode_supplement
 from mesh.entries.table import validation_error
 from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.entries.transaction import CREDITS
@@ -163,7 +163,9 @@ def find_sales(number: int, entries: Iterator[Entry], *, is_ascending: bool) -> 
 def take_supplement(entry: Entry, earlier: Iterator[Entry]) -> Entry | None:
     """Consume the next of the `earlier` entries, and return it if it is the SUPPLEMENT of `entry`."""
     previous = next(earlier, None)
-    return previous if previous is not None and previous.kind == Kind.SUPPLEMENT and previous.id == entry.prev else None
+    return (
+        previous if previous is not None and previous.kind in SUPPLEMENT_KINDS and previous.id == entry.prev else None
+    )
 
 
 def find_receipt_number(nonce: bytes, entries: Iterable[Entry]) -> int:

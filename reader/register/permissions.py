@@ -66,7 +66,7 @@ COMMANDS: Final[Mapping[str, Permission]] = {
     **dict.fromkeys(("receipt", "code", "access code", "clock"), _CASHIER),
     **dict.fromkeys((*HANDLERS_BY_COMMAND, "part", "cancel", "served", "kept", "charged", "not"), _CASHIER),
     **dict.fromkeys(("open", "float", "put in", "take out", "count", "print"), _SIGNED),
-    **dict.fromkeys(("topup", "top up", "issue", "payout", "pay out"), _SIGNED_ORDER),
+    **dict.fromkeys(("topup", "top up", "ticket", "issue", "payout", "pay out"), _SIGNED_ORDER),
     **dict.fromkeys(("refund", "back", "void", "cancel last", "correct topup", "correct top"), _SIGNED_ORDER),
     **dict.fromkeys(("reissue", "correct"), _ORDER),
     **dict.fromkeys(("sale", "order", "same"), _SALE),

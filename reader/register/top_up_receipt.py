@@ -53,7 +53,10 @@ def receipt_lines(
         (_("Top-up {currency}").format(currency=currency.code), top_up.original_minor),
         *([(_("Correction") if top_up.amount_minor else _("Void"), change_minor)] if change_minor else []),
         *([(_("Rounding"), rounding_minor)] if rounding_minor else []),
-        (HANDLERS[top_up.payment.method].label, top_up.amount_minor + rounding_minor + refund_due_minor),
+        (
+            _("Ticket credit") if top_up.payment.credit_part else HANDLERS[top_up.payment.method].label,
+            top_up.amount_minor + rounding_minor + refund_due_minor,
+        ),
         *([(_("Card refunds still due"), refund_due_minor)] if refund_due_minor else []),
         (_("New balance"), top_up.record.balance - deducted_minor),
         (_("Keep this receipt: you need the number if you lose your wristband."), None),

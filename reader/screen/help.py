@@ -12,7 +12,7 @@ def checkout_help(abilities: Abilities) -> list[str]:
     """Return the rows for common commands, occasional till commands, and the program's own."""
     usual, rare = command_examples(order_choices(abilities))
     if abilities.can_tap(Operation.PAYOUT):
-        rare += ["void topup", "correct topup 20.00"]
+        rare += ["void topup", "correct topup 20.00", "ticket CODE"]
     return _rows(
         [*usual, "cancel", "void", *(["code"] if abilities.has_antenna else [])],
         rare,

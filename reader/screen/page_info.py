@@ -14,7 +14,7 @@ import trio
 
 from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
-from mesh.core.kinds import Kind
+from mesh.core.kinds import Kind, Role
 from mesh.entries.catalogue import Catalogue
 from mesh.entries.sale import LineKind, SaleBody, decode_sale
 from mesh.replication.backlog import Backlog
@@ -97,6 +97,7 @@ class PageInfo:
             clock_is_wrong=self._register.clock.fault() is not None,
             offers_payout_override=has_pin and self._device.views.closes.last_night() is not None,
             reissue_needs_code=config is not None and config.reissue_needs_code,
+            scans_tickets=Role.TILL in abilities.roles or self._device.views.tickets.is_used,
             large_top_up_minor=None if config is None else config.large_top_up_minor,
         )
 

@@ -64,7 +64,7 @@ _RANDOM_ID: Final = re.compile(f"[0-9a-f]{{{2 * ORDER_ID_BYTES}}}")
 FAVOURITES: Final = 12
 SCRIPTS: Final = (
     *("actions", "card", "closing", "desk", "faces", "grid", "keyboard", "menus", "money", "order", "orders", "page"),
-    *("quantity", "sell", "sound", "status", "store", "texts", "wake_lock", "wire"),
+    *("quantity", "scanner", "sell", "sound", "status", "store", "texts", "wake_lock", "wire"),
 )
 FILES: Final = {
     "/": "page.html",
@@ -214,6 +214,8 @@ class RegisterInfo:
     """The progress of catching up, while the reader is far behind."""
     offers_payout_override: bool = False
     reissue_needs_code: bool = False
+    scans_tickets: bool = False
+    """True where a guest may show a ticket, whose digits must not be taken for an amount."""
     clock_is_wrong: bool = False
     """True while the reader's clock is evidently wrong. An order without a minute then gets the usual prices."""
     large_top_up_minor: int | None = None

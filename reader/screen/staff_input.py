@@ -15,6 +15,7 @@ from mesh.errors import LocalError
 from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import _, message_of
 from mesh.shell.devices.device import Device
+from mesh.shell.service.notice_text import author_name
 from reader.display.variants import in_context
 from reader.orders.intent import Basket
 from reader.orders.pricing import at_current_prices, price_open_amount
@@ -32,12 +33,15 @@ from reader.register.quota import SalesQuota
 from reader.register.reissue import is_account_command, parse_account_command, with_sync_warning
 from reader.register.reply import RegisterReply
 from reader.register.revocation import REVOKED, starts_payment
+from reader.register.tickets import build_load
 from reader.screen.command_parser import normalise_command, parse_command, parse_correction
 from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
 from reader.screen.night_commands import NightCommands
 from reader.screen.order_approval import authorise_order, may_give_away, unfinished_giveaways
 from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
+from reader.screen.ticket_scans import COMMAND as TICKET
+from reader.screen.ticket_scans import find_ticket, scanned_words
 from reader.secret_input import safe_error
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import Cancel, InvalidCommand
@@ -70,8 +74,12 @@ class StaffInput:
 
     async def handle_line(self, line: str, origin: Origin = TYPED) -> None:
         """Execute one command. An invalid line or a refused order ends the armed one; a drawer command does not."""
+        ticket = None
+        with self._device.views.changing:
+            if (scan := scanned_words(self._device.views, line)) is not None:
+                line, ticket = TICKET, find_ticket(self._device.views, scan)  # No error can now repeat the code.
         try:
-            command = await self._execute_or_parse(line, origin)
+            command = await self._execute_or_parse(line, origin, ticket)
         except LocalError as error:
             reason = safe_error(message_of(error), line)
             if origin.screen == CONSOLE and is_order(normalise_command(line)) and await self._has_unpaid_order():
@@ -95,7 +103,7 @@ class StaffInput:
         has_order = isinstance(state.phase, Armed) or (isinstance(state.phase, Idle) and state.phase.unpaid is not None)
         return has_order and state.partial is None
 
-    async def _execute_or_parse(self, line: str, origin: Origin) -> RegisterReply | Command:
+    async def _execute_or_parse(self, line: str, origin: Origin, ticket: bytes | None) -> RegisterReply | Command:
         """Return the reply to a register command, or a command for the checkout. Raise `LocalError` to refuse it."""
         await self._register.cashiers.sign_out_removed()
         admitted = await self._register.permissions.admit(normalise_command(line), origin.screen)
@@ -110,7 +118,7 @@ class StaffInput:
         result = await self._run_register_command(normalise_command(line), origin.screen)
         if isinstance(result, RegisterReply):
             return result
-        command = result or await self._parse(line, origin.screen)
+        command = result or await self._parse(line, origin.screen, ticket)
         if self._device.is_revoked and starts_payment(command, self._live.machine):
             raise RegisterError(REVOKED)
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
@@ -189,9 +197,11 @@ class StaffInput:
         await self._until_processed()
         return await self._night.execute(line, screen)
 
-    async def _parse(self, line: str, screen: str) -> Command:
+    async def _parse(self, line: str, screen: str, ticket: bytes | None) -> Command:
         device = self._device
         try:
+            if line == TICKET:
+                return await self._load_ticket(ticket)
             if (corrected_minor := parse_correction(line, self._lines.currency)) is not None:
                 return await self._correct_top_up(corrected_minor)
             if is_account_command(normalise_command(line)):
@@ -217,6 +227,14 @@ class StaffInput:
         signer, authorise = partial(register.cashiers.at, screen), partial(register.permissions.authorise, screen)
         async with register.cashiers.pin_attempt(screen) if "override" in line.split() else nullcontext():
             return await parse_account_command(line, self._device, last, register.sightings.of, signer, authorise)
+
+    async def _load_ticket(self, ticket: bytes | None) -> NewOrder:
+        self._require_tap(Operation.TOP_UP)
+        await self._until_processed()
+        with self._device.views.changing:
+            order = build_load(self._device, ticket, partial(author_name, self._device))
+        self._require_within_limits(order)
+        return order
 
     async def _correct_top_up(self, corrected_minor: int) -> NewOrder:
         self._require_tap(Operation.PAYOUT)

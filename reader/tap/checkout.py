@@ -33,6 +33,7 @@ from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import decode_record, key_id, record_hash
+from mesh.views.tickets.credit import TicketCredit
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import ValidWristband, record_of, seal
 from reader.orders.giveaways import giveaway_drafts, giveaway_of
@@ -60,7 +61,10 @@ SIGHTINGS_LOGGED_MAX: Final = 20_000
 
 
 def intent_transaction(opened: OpenIntent) -> JournalTransaction:
-    return JournalTransaction((), ((opened.intent.tap_id, opened.encode()),), events.IntentDurable(opened))
+    """Store an intent. One that involves a ticket is also logged, so that other tills know of it if it is torn."""
+    load = opened.intent.ticket_load()
+    entries = () if load is None else (EntryDraft(Lane.MONEY, Kind.TICKET_LOAD, load.encode()),)
+    return JournalTransaction(entries, ((opened.intent.tap_id, opened.encode()),), events.IntentDurable(opened))
 
 
 def commit_transaction(
@@ -125,7 +129,7 @@ def _sale_drafts(order: CheckoutOrder, receipt: int) -> list[EntryDraft]:
 def _drafts(kind: Kind, body: bytes, supplement: Supplement | None) -> list[EntryDraft]:
     """Return a money entry, directly preceded by its supplement if it has one."""
     entry = EntryDraft(Lane.MONEY, kind, body)
-    return [entry] if supplement is None else [EntryDraft(Lane.MONEY, Kind.SUPPLEMENT, supplement.encode()), entry]
+    return [entry] if supplement is None else [EntryDraft(Lane.MONEY, supplement.kind, supplement.encode()), entry]
 
 
 def _abort_drafts(payments: Sequence[OrderPayment], torn_voids: Sequence[Intent]) -> list[EntryDraft]:
@@ -224,7 +228,11 @@ class Checkout:
     def context(self) -> TapContext:
         venue, device = self._venue, AuthorisingDevice(self._identity.roles, self._key_id)
         lookups = (venue.name_of, venue.account_of, self._storage_obstacle, venue.voucher_uses)
-        return TapContext(self._now_us(), venue.terms(), device, *lookups, self._standing_after, self._usable_after)
+        of_intents = self._standing_after, self._usable_after
+        return TapContext(self._now_us(), venue.terms(), device, *lookups, *of_intents, self._ticket_credit)
+
+    def _ticket_credit(self, ticket: bytes) -> TicketCredit:
+        return self._venue.ticket_credit(ticket)
 
     def _usable_after(self, intent: Intent) -> int:
         read = record_of(intent.witness) if intent.witness else None
@@ -363,7 +371,7 @@ class Checkout:
         self, effect: events.PostCredit | events.UpdateIntent | events.LogSightings
     ) -> JournalTransaction:
         if isinstance(effect, events.UpdateIntent):
-            return replace(intent_transaction(effect.opened), on_durable=None)
+            return replace(intent_transaction(effect.opened), entries=(), on_durable=None)
         if isinstance(effect, events.LogSightings):
             drafts = (EntryDraft(Lane.CONTROL, Kind.SIGHTING, encode_sighting(sealed)) for sealed in effect.records)
             return JournalTransaction(tuple(drafts), (), None)

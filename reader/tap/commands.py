@@ -10,6 +10,7 @@ import trio
 
 from mesh.core.kinds import Operation
 from mesh.entries.adjustment import CreditReason
+from mesh.entries.ticket import CreditPart
 from reader.orders.intent import Basket, new_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.pricing import PricedOrder
@@ -41,6 +42,7 @@ class NewOrder:
     is_overridden: bool = False
     """True if a manager's PIN was entered with the order."""
     supervisor: int = 0
+    credit: CreditPart | None = None
 
     def to_basket(self, nonce: bytes, begun_ms: int) -> Basket:
         basket = new_basket(
@@ -54,7 +56,12 @@ class NewOrder:
             cashier=self.cashier,
         ).approved_by(self.supervisor)
         return replace(
-            basket, note=self.note, corrects=self.corrects, reason=self.reason, is_overridden=self.is_overridden
+            basket,
+            note=self.note,
+            corrects=self.corrects,
+            reason=self.reason,
+            is_overridden=self.is_overridden,
+            credit=self.credit,
         )
 
 

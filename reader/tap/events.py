@@ -267,6 +267,8 @@ class Amber:
     """The waiting amount, which determines the methods that a prompt may offer."""
     info: OperationInfo | None = field(default=None, compare=False, repr=False)
     """The names of the tap, which may be more specific than those of `operation`."""
+    is_ticket: bool = False
+    """True for the load of a ticket's credit, or its void."""
 
     @property
     def is_paid_by_card(self) -> bool:

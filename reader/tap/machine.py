@@ -40,7 +40,7 @@ from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
 from reader.card import BlankWristband, ValidWristband
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
-from reader.orders.operations import TOP_UPS, Handover
+from reader.orders.operations import TICKET_CREDIT, TOP_UPS, Handover
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
@@ -66,6 +66,7 @@ from reader.wristbands.amounts import amount_for, is_replaced_wristband
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal, authorise, check_wristband
 from reader.wristbands.order_checks import check_revocation, next_tap
 from reader.wristbands.statement import statement_for_refusal
+from reader.wristbands.ticket_credit import check_load
 from reader.wristbands.torn_tap import TornTapVerdict
 
 __all__ = ["TapContext", "TapState", "UnexpectedTapEvent", "handle", "has_timed_out", "start"]
@@ -238,7 +239,7 @@ def _resolve_earlier_tap(
             case False, (TornTapVerdict.NOT_WRITTEN | TornTapVerdict.SPENT_ELSEWHERE) as verdict:
                 is_unchanged = verdict is TornTapVerdict.NOT_WRITTEN
                 reason = AbortReason.BASKET_CHANGED if is_unchanged else AbortReason.SPENT_ELSEWHERE
-                if opened.is_paid and not intent.is_paid_by_card:
+                if opened.is_paid and not intent.is_paid_by_card and intent.credit is None:
                     return abort(state, Aborting(intent, reason, refusal=torn_credits.unwritten(intent, context)))
                 return abort(state, Aborting(intent, reason, armed, read))
             case _:
@@ -272,7 +273,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     checked = approvals.for_order(presented, replace(basket, amount_minor=tap.amount_minor), state)
     record = authorise(tap, checked, context.terms, context.device, context.name_of)
     if isinstance(record, WristbandRecord):
-        record = _check_storage(state, context) or record
+        record = _check_ticket(basket, record, context) or _check_storage(state, context) or record
     if isinstance(record, TapRefusal):
         return _decline(state, basket, presented, record, context)
     assert context.terms is not None and isinstance(presented.view, BlankWristband | ValidWristband)
@@ -292,6 +293,15 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     )
     pending = phases.IntentPending(draft, presented.view.is_torn, read.began_us)
     return replace(state, phase=pending, share=basket if tap.later_minor else None), (events.StoreIntent(draft),)
+
+
+def _check_ticket(basket: Basket, record: WristbandRecord, context: TapContext) -> TapRefusal | None:
+    """A withdrawal or another till's load may have arrived since the ticket was scanned."""
+    if basket.credit is None or basket.corrects is not None or context.terms is None:
+        return None
+    ticket, start_minor = basket.credit
+    part, credit = range(start_minor, start_minor + basket.amount_minor), context.ticket_credit(ticket)
+    return check_load(credit, part, record.card, record.seq, context.terms.currency, context.name_of)
 
 
 def _check_storage(state: TapState, context: TapContext) -> TapRefusal | None:
@@ -444,4 +454,9 @@ def _abort_screen(phase: Aborting) -> Screen:
 
 
 def _basket_of(intent: Intent) -> Basket:
-    return Basket(intent.operation, intent.amount_minor, intent.tap_id)
+    return Basket(
+        intent.operation,
+        intent.amount_minor,
+        intent.tap_id,
+        credit=intent.credit if intent.info is TICKET_CREDIT else None,
+    )

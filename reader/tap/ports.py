@@ -16,6 +16,7 @@ from mesh.entries.wristband_record import WristbandRecord
 from mesh.ports import StatementSigner
 from mesh.replication.trust import TrustView
 from mesh.views.register.vouchers import Redemption
+from mesh.views.tickets.credit import TicketCredit
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import OpenIntent, SalesState
@@ -116,6 +117,10 @@ class TapVenue(Protocol):
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         """Return the redemptions of the voucher with these ASCII digits, oldest first."""
+        ...
+
+    def ticket_credit(self, ticket: bytes) -> TicketCredit:
+        """Return the credit of the ticket with this id, and its loads."""
         ...
 
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:

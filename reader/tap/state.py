@@ -9,6 +9,7 @@ from typing import TypeAlias
 from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import Operation
 from mesh.views.register.vouchers import Redemption
+from mesh.views.tickets.credit import TicketCredit
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import record_of
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
@@ -92,6 +93,7 @@ class TapContext:
     standing_after: Callable[[Intent], WristbandStanding | None] = lambda intent: None
     """Looks up the evidence about the record that a torn tap may have written."""
     usable_after: Callable[[Intent], int] = lambda intent: record_of(intent.written).balance
+    ticket_credit: Callable[[bytes], TicketCredit] = TicketCredit
 
     @property
     def cash_increment(self) -> int:
@@ -147,7 +149,17 @@ def order_notice(notice: AnyNotice, tap: Basket | Intent, previous: PreviousOrde
     note = tap.note if isinstance(tap, Basket) and notice is TapNotice.ARMED else ""
     order = tap.order if tap.order is not None and tap.order.payments else None
     details = tap.is_refund, tap.cash_minor, tap if isinstance(tap, Basket) else None, tap.info
-    return Amber(notice, tap.tap_id, tap.operation, tap.amount_minor, previous, note, order, *details)
+    return Amber(
+        notice,
+        tap.tap_id,
+        tap.operation,
+        tap.amount_minor,
+        previous,
+        note,
+        order,
+        *details,
+        is_ticket=tap.credit is not None,
+    )
 
 
 def notify(state: TapState, notice: AnyNotice, tap: Basket | Intent, note: str = "") -> Transition:

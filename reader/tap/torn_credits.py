@@ -8,6 +8,8 @@
 * A torn reissue could be repeated at any till, so `cancel` commits it, and no other order starts before. The balance
   then belongs to the new wristband. Reissuing that one blocks it, and moves what was not spent from it.
 * The torn rest of a started refund is committed likewise, because its order would block the register.
+* A torn load of a ticket's credit is a top-up whose money cannot be returned. Staff may state instead that they took
+  the wristband back. Until then, scanning that ticket asks for the same wristband.
 * Such a commit is final, since a copy may have spent it. If the wristband returns without the record, it is written.
 """
 
@@ -39,6 +41,14 @@ ASK_KEPT: Final = sentences(
     _("If the guest has left, did you keep the money?"),
     with_console_text(_("Touch Yes if you did, or No."), "Type 'kept' or 'not-kept'."),
 )
+ASK_KEPT_WRISTBAND: Final = sentences(
+    _("Does the guest keep that wristband? Answer No only if you have taken it back: this frees the ticket's credit."),
+    with_console_text("", "Type 'kept' or 'not-kept'."),
+)
+
+
+def question_about(top_up: Intent) -> str:
+    return ASK_KEPT if top_up.credit is None else ASK_KEPT_WRISTBAND
 
 
 def is_committed_on_cancel(intent: Intent) -> bool:
@@ -62,7 +72,7 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
         state, release = replace(state, partial=None), (events.SaveOrder(None),)
     notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent)
     if intent.operation in TOP_UPS and intent.amount_minor:
-        state, notice = replace(state, cancelled_top_up=intent), replace(notice, note=ASK_KEPT)
+        state, notice = replace(state, cancelled_top_up=intent), replace(notice, note=question_about(intent))
     return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
 
 
@@ -146,7 +156,7 @@ def find_credit_of_replaced(state: TapState, standing_after: Callable[[Intent], 
 def on_wristband_replaced(state: TapState, intent: Intent, context: TapContext) -> Transition:
     """Credit the old account, from which a further reissue moves the money. Only staff know whether cash was taken."""
     is_paid = intent.is_paid_by_card or any(opened.is_paid for opened in state.open_intents if opened.intent == intent)
-    if intent.operation in TOP_UPS and not is_paid:
+    if intent.operation in TOP_UPS and not is_paid and intent.credit is None:
         asking = replace(state, phase=ConfirmingServed(intent, None, context.now_us))
         return notify(asking, TapNotice.ASK_SERVED, intent, _remedy(intent))
     return _commit_unconfirmed(state, intent, context)
@@ -172,7 +182,8 @@ def refuse_second_payment(state: TapState, basket: Basket, previous: PreviousOrd
     for intent in state.torn_intents:
         displaced = previous if previous.unfinished != intent else NO_PREVIOUS_ORDER
         account = _moved_account(intent)
-        if account is not None and (state.phase == Unfinished(intent) or account == _moved_account(basket)):
+        is_same_move = account is not None and (state.phase == Unfinished(intent) or account == _moved_account(basket))
+        if is_same_move or _loads_same_ticket(basket, intent):
             notice = order_notice(TapNotice.HOLD_AGAIN, intent, displaced)
             return replace(state, phase=Unfinished(intent)), (Show(notice),)
         if _refunds_same_sale(basket, intent) and not (basket.card == intent.card and basket.is_same_order(intent)):
@@ -187,6 +198,12 @@ def _moved_account(tap: Basket | Intent) -> bytes | None:
         return None
     old = decode_record(tap.about).card
     return None if old == tap.card else old
+
+
+def _loads_same_ticket(basket: Basket, intent: Intent) -> bool:
+    if basket.credit is None or intent.credit is None or basket.corrects is not None:
+        return False
+    return basket.credit.ticket == intent.credit.ticket
 
 
 def _refunds_same_sale(basket: Basket, intent: Intent) -> bool:

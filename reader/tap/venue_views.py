@@ -22,6 +22,9 @@ from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vouchers import Redemption
+from mesh.views.tickets.credit import TicketCredit
+from mesh.views.tickets.duplicates import held_duplicates
+from mesh.views.tickets.tills import may_have_unseen_duplicate
 from mesh.views.wristbands.adjustments import credited_top_ups
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.replacements import held_back_minor
@@ -108,6 +111,9 @@ class VenueViews:
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._views.vouchers.uses(number)
 
+    def ticket_credit(self, ticket: bytes) -> TicketCredit:
+        return self._views.tickets.credit(ticket)
+
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return [due.refund for due in self._views.card_refunds.due(serial)]
 
@@ -137,6 +143,8 @@ class VenueViews:
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,
+            duplicate_minor=sum(one.open_minor for one in held_duplicates(self._views.tickets, card)),
+            may_have_duplicate=partial(may_have_unseen_duplicate, self._views, card),
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)

@@ -6,7 +6,7 @@ the debits of every copy that this reader has served or heard of.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -14,6 +14,7 @@ from mesh.core.kinds import Operation
 from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.views.wristbands.replacements import with_predecessors
 from mesh.views.wristbands.statement import direct_amounts
 from mesh.views.wristbands.view import WristbandsView
 from reader.wristbands.unlogged_records import exact_balance
@@ -33,7 +34,7 @@ def unsettled_debits(cards: WristbandsView, card: bytes, is_settled: Callable[[b
     `is_settled` takes a log id and a seq. As on the chip, a sale still counts after it was voided, aborted or
     corrected. Otherwise a thief could raise a copy's counter for free, until :func:`fits_history` accepts it elsewhere.
     """
-    debits = [cards.ref(member, txn) for member in _with_predecessors(cards, card) for txn in _debits(cards, member)]
+    debits = [cards.ref(member, txn) for member in with_predecessors(cards, card) for txn in _debits(cards, member)]
     return [debit.amount_minor for debit in debits if not is_settled(debit.log_id, debit.seq)]
 
 
@@ -41,16 +42,6 @@ def _debits(cards: WristbandsView, card: bytes) -> list[Transaction]:
     account = cards.account(card)
     taps = (*account.counted, *filter(cards.is_aborted, account.uncounted))
     return [txn for txn in taps if txn.operation in _DEBITS]
-
-
-def _with_predecessors(cards: WristbandsView, card: bytes) -> Iterator[bytes]:
-    pending, seen = [card], {card}
-    while pending:
-        member = pending.pop()
-        yield member
-        earlier = cards.replaced_by_reissue(member) - seen
-        seen |= earlier
-        pending += earlier
 
 
 def deducted_minor(cards: WristbandsView, presented: WristbandRecord) -> int:

@@ -5,7 +5,7 @@ The first check that fails gives the reason:
 1. The device has a venue configuration and the role that the operation requires.
 2. The wristband is readable and belongs to this event, and its record belongs to this chip.
 3. The replicated logs do not show the wristband to be replaced, paid out, blocked, rolled back or cloned.
-4. The amount is within the balance. Only a blank wristband can be issued.
+4. The amount is within the balance, less any duplicate of a ticket's credit. Only a blank wristband can be issued.
 5. The tap is within the per-tap cap and the till's caps (:mod:`reader.wristbands.order_checks`), even online.
 6. The wristband is within its offline limits (:mod:`reader.wristbands.offline_limits`), or the settlement service has
    approved this tap. A top-up that could not be spent here is declined, and a reissue above the offline ceiling needs
@@ -99,6 +99,7 @@ def authorise(
         )
     refusal = check_role(tap, device.roles) or check_wristband(presented, terms, name_of)
     refusal = refusal or _check_payout_in_doubt(tap, presented) or _check_deductions(tap, presented, terms)
+    refusal = refusal or _check_duplicates(tap, presented, terms)
     if refusal is not None:
         return refusal
     try:
@@ -244,6 +245,27 @@ def _check_deductions(tap: TapRequest, presented: PresentedWristband, terms: Ven
         amount=terms.currency.format(presented.usable_minor)
     )
     return TapRefusal(DeclineReason.NOT_ENOUGH_BALANCE, text, text)
+
+
+def _check_duplicates(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
+    settlement, is_cash = presented.settlement, tap.operation is Operation.PAYOUT
+    if tap.operation in CREDITS or tap.is_ticket_void:
+        return None
+    free_minor = max(0, presented.usable_minor - settlement.duplicate_minor)
+    if is_cash and not tap.is_top_up_void:
+        if settlement.duplicate_minor:
+            text = _("Do not pay out. Send the guest to the office: a ticket's credit was loaded twice.")
+            return TapRefusal(DeclineReason.DUPLICATE_CREDIT, text, _("Please ask at the office."), charge_status="")
+        if settlement.may_have_duplicate(presented.usable_minor):
+            text = _("Do not pay out yet. Try again once the tills have synced: this may be ticket credit.")
+            attendee = _("Your wristband cannot be checked right now. Please come back later, or ask at the office.")
+            return TapRefusal(DeclineReason.TICKET_UNCONFIRMED, text, attendee, charge_status="")
+    elif settlement.duplicate_minor and tap.total_minor > free_minor:
+        text = _("Only {amount} is left: a ticket's credit was loaded twice.").format(
+            amount=terms.currency.format(free_minor)
+        )
+        return TapRefusal(DeclineReason.DUPLICATE_CREDIT, text, sentences(text, _("Please ask at the office.")))
+    return None
 
 
 def _apply_amount(

@@ -89,6 +89,10 @@ class SettlementStatus:
     """True if the balance may come from a missing device that has the MAC key."""
     may_be_paid_by_bank: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
     """Looks up whether the office can make payout runs now, which only payouts and reissues need."""
+    duplicate_minor: int = 0
+    """The part of the balance that is a ticket's duplicate credit, and that no manager has charged yet."""
+    may_have_duplicate: Callable[[int], bool] = field(default=lambda balance_minor: False, compare=False, repr=False)
+    """Looks up whether a record's balance may include a duplicate that is unknown here, which only payouts need."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""

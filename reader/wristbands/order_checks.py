@@ -28,6 +28,7 @@ class TapRequest:
     is_overridden: bool = False
     later_minor: int = 0
     """For a sale that is split at the per-tap cap, the amount that is left for later taps."""
+    is_ticket_void: bool = False
 
     @property
     def total_minor(self) -> int:
@@ -42,6 +43,8 @@ def next_tap(basket: Basket, terms: VenueTerms | None) -> TapRequest:
     """Return the basket's next tap. A sale is split at the per-tap cap, if its SALE entry has room for all parts."""
     info, order, amount = basket.info, basket.order, basket.amount_minor
     tap = TapRequest(basket.operation, amount, basket.about, info is TOP_UP_VOID, info is CREDIT, basket.is_overridden)
+    if basket.credit is not None:
+        return replace(tap, is_ticket_void=tap.is_top_up_void)
     if terms is None or order is None or tap.operation is not Operation.SALE:
         return tap
     cap, free_tenders = terms.per_tap_cap_minor, SALE_TENDERS_MAX - len(order.payments)

@@ -51,6 +51,9 @@ class DeclineReason(Enum):
     LOCKED = "locked"
     UNKEYED = "unkeyed"
     NOT_PERSONALISED = "not_personalised"
+    TICKET_USED = "ticket_used"
+    DUPLICATE_CREDIT = "duplicate_credit"
+    TICKET_UNCONFIRMED = "ticket_unconfirmed"
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,6 +100,14 @@ from mesh.entries.sighting import decode_sighting, encode_sighting
 from mesh.entries.staff import decode_supervisors
 from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.tap_body import decode_abort, decode_tap
+from mesh.entries.ticket import (
+    TicketList,
+    TicketLoad,
+    decode_ticket_ack,
+    decode_ticket_list,
+    decode_ticket_load,
+    encode_ticket_ack,
+)
 from mesh.entries.top_up_credit import TopUpCredit, decode_top_up_credit
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
@@ -341,6 +349,21 @@ PLAIN: Final = {
     ),
     "device return": Target(
         lambda data: decode_device_return(data).encode(), (DeviceReturn(7, 1, True).encode(),), bytes_max=48
+    ),
+    "ticket list": Target(
+        lambda data: decode_ticket_list(data).encode(),
+        (TicketList(1, False, {bytes(16): 5000, bytes(range(16)): 0}).encode(),),
+        bytes_max=96,
+    ),
+    "ticket load": Target(
+        lambda data: decode_ticket_load(data).encode(),
+        (TicketLoad(bytes(16), 0, -5000, bytes(8), bytes(16), bytes(16), 1).encode(),),
+        bytes_max=96,
+    ),
+    "ticket ack": Target(
+        lambda data: encode_ticket_ack(decode_ticket_ack(data)),
+        (encode_ticket_ack({bytes(8): frozenset({bytes(16)}), bytes(range(8)): frozenset()}),),
+        bytes_max=96,
     ),
     "giveaway": Target(
         lambda data: decode_giveaway(data).encode(),

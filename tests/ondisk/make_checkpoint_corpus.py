@@ -44,6 +44,7 @@ from tests.support.devices import checkpoints
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories import clone_case
 from tests.support.histories.payouts import PayoutScene
+from tests.support.histories.tickets import FIRST, SECOND, TicketScene
 from tests.support.histories.wristbands import BARS, TILL, VENUE, evenings
 from tests.support.night import event as night_event
 from tests.support.processes.event import unpack_event
@@ -255,6 +256,17 @@ def adjusted_statements():
     return [as_history(VENUE, [LogWriter(BARS[0]), office])]
 
 
+def tickets():
+    scene = TicketScene()
+    scene.publish({FIRST: 5000, SECOND: 2000})
+    scene.load(FIRST, scene.gates[0])
+    scene.load(FIRST, scene.gates[1])
+    scene.void(scene.load(SECOND, scene.gates[0]))
+    scene.publish({SECOND: 0}, is_withdrawal=True)
+    scene.acknowledge(scene.gates[0])
+    return [as_history(scene.venue, scene.logs)]
+
+
 SOURCES = (
     released_events,
     wristband_histories,
@@ -272,6 +284,7 @@ SOURCES = (
     bank_payouts,
     traders,
     adjusted_statements,
+    tickets,
 )
 
 if __name__ == "__main__":

@@ -36,7 +36,7 @@ def preview_options(command: Callable[..., None]) -> Callable[..., None]:
     return click.option("--dry-run", is_flag=True, help="Show the preview, and sign nothing.")(yes(command))
 
 
-def _signing_options(command: Callable[..., None]) -> Callable[..., None]:
+def signing_options(command: Callable[..., None]) -> Callable[..., None]:
     return venue_option(preview_options(network_options(json_option(command))))
 
 
@@ -69,7 +69,7 @@ def _run(
     decide_and_publish(venue, network, decide)
 
 
-def _sign(draft: Draft, **options: Any) -> None:
+def sign_plan(draft: Draft, **options: Any) -> None:
     _run(partial(adjust, draft=draft), **options)
 
 
@@ -93,7 +93,7 @@ def adjust_command() -> None:
     help="Count ambiguous amounts as sales and voids, or as top-ups and cash payouts.",
 )
 @_NOTE
-@_signing_options
+@signing_options
 def missing_taps(
     names: tuple[str, ...],
     decide: str | None,
@@ -119,20 +119,20 @@ def missing_taps(
             holdings, resolve(names), verdict, wristband, resolve([bar])[-1] if bar else None, note, night, choice
         )
 
-    _sign(draft, **options)
+    sign_plan(draft, **options)
 
 
 @adjust_command.command()
 @click.argument("wristband")
 @click.argument("amount")
 @_NOTE
-@_signing_options
+@signing_options
 def paid(wristband: str, amount: str, note: str, **options: Any) -> None:
     """Record that you paid a guest by hand.
 
     Use this for a payment outside the tills and the payout runs, so that they do not repeat it.
     """
-    _sign(partial(plan_payment, wristband=wristband, amount=amount, note=note), **options)
+    sign_plan(partial(plan_payment, wristband=wristband, amount=amount, note=note), **options)
 
 
 @adjust_command.command()
@@ -141,7 +141,7 @@ def paid(wristband: str, amount: str, note: str, **options: Any) -> None:
 @click.option("--to", "target", metavar="PARTY", default="venue", help=f"Who receives: {_PARTIES}")
 @click.option("--night", type=click.IntRange(1), help="The night that it belongs to [default: the current one].")
 @_NOTE
-@_signing_options
+@signing_options
 def correct(amount: str, source: str, target: str, night: int | None, note: str, **options: Any) -> None:
     """Move an amount from one party to another.
 
@@ -149,12 +149,12 @@ def correct(amount: str, source: str, target: str, night: int | None, note: str,
     the trader is due.
     """
     payer, payee = parse_party(source), parse_party(target)
-    _sign(lambda holdings: plan_correction(holdings, amount, payer, payee, note, night), **options)
+    sign_plan(lambda holdings: plan_correction(holdings, amount, payer, payee, note, night), **options)
 
 
 @adjust_command.command()
 @page_options
-@_signing_options
+@signing_options
 def expire(page: str | None, *, no_page: bool, **options: Any) -> None:
     """Move all unclaimed balances to the venue.
 
@@ -166,18 +166,18 @@ def expire(page: str | None, *, no_page: bool, **options: Any) -> None:
 
 @adjust_command.command()
 @click.argument("wristband", required=False)
-@_signing_options
+@signing_options
 def restore(wristband: str | None, **options: Any) -> None:
     """Restore a wristband's expired balance, or all of them."""
-    _sign(partial(plan_restoration, wristband=wristband), **options)
+    sign_plan(partial(plan_restoration, wristband=wristband), **options)
 
 
 @adjust_command.command()
 @click.argument("wanted_id", metavar="ID")
-@_signing_options
+@signing_options
 def cancel(wanted_id: str, **options: Any) -> None:
     """Cancel a payment by hand, a correction or a posted gap."""
-    _sign(partial(plan_cancellation, wanted_id=wanted_id), **options)
+    sign_plan(partial(plan_cancellation, wanted_id=wanted_id), **options)
 
 
 @adjust_command.command("list")

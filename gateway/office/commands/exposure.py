@@ -22,6 +22,7 @@ from mesh.office.planning.key_protection import explain_keys, keys_json
 from mesh.office.planning.plan import BadPlan, parse_length
 from mesh.office.planning.plan_file import EXAMPLE, read_plan
 from mesh.office.planning.plot import require_plot_file
+from mesh.office.tickets.exposure import TicketExposure, read_ticket_exposure
 from mesh.office.venue import read_config
 from mesh.shell.system.files import read_file
 from mesh.views.membership.chip_keys import KeySettings
@@ -67,6 +68,7 @@ def exposure(
     with exit_on_error():
         draft = _load_draft(plan_file, options)
         config = None if venue is None else read_config(venue)
+        tickets = TicketExposure(0, 0, 0) if venue is None else read_ticket_exposure(venue)
         if plot is not None:
             require_plot_file(plot)
         clones, stolen, currency = estimate_exposure(draft, config, options)
@@ -74,9 +76,13 @@ def exposure(
             save_plot(clones, currency, plot)
     keys = KeySettings.of(config)
     if in_json:
-        echo(json.dumps(as_json(clones, stolen, currency) | {"keys": keys_json(keys)}, indent=2))
+        echo(
+            json.dumps(
+                as_json(clones, stolen, currency) | {"keys": keys_json(keys), "tickets": tickets.fields()}, indent=2
+            )
+        )
         return
-    show(clones, stolen, currency, Console(highlight=False), explain_keys(keys))
+    show(clones, stolen, currency, Console(highlight=False), [*tickets.explain(currency), *explain_keys(keys)])
     if plot is not None:
         echo(f"Plot written to {plot}.")
 

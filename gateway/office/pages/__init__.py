@@ -17,6 +17,7 @@ from gateway.office.pages import (
     settings,
     setup,
     summary,
+    tickets,
     traders,
     vouchers,
 )
@@ -28,6 +29,7 @@ MODULES: Final = (
     cases,
     lists,
     vouchers,
+    tickets,
     devices,
     settings,
     closing,

@@ -36,21 +36,21 @@ def adjustments(visit: Visit) -> Page:
         )
 
 
-def _run(form: Submission, action: Callable[..., AdjustmentPlan]) -> Done:
+def _run(form: Submission, action: Callable[..., AdjustmentPlan], to: str = "/adjustments") -> Done:
     def review(plan: AdjustmentPlan) -> None:
         if plan.adjustments:
             form.confirm("adjustment_preview.html", button="Sign", tables=plan_tables(plan), notes=plan.notes)
 
     plan = action(form.venue, review=review)
-    return Done(signed_text(plan), *(() if plan.adjustments else plan_notes(plan)), to="/adjustments")
+    return Done(signed_text(plan), *(() if plan.adjustments else plan_notes(plan)), to=to)
 
 
 def _night(form: Submission) -> int | None:
     return parse_night(form.text("night")) if form.text("night") else None
 
 
-def _sign(form: Submission, draft: Draft) -> Done:
-    return _run(form, partial(adjust, draft=draft))
+def sign_plan(form: Submission, draft: Draft, to: str = "/adjustments") -> Done:
+    return _run(form, partial(adjust, draft=draft), to)
 
 
 @routes.action("/adjustments/missing-taps", "Searching for missing taps")
@@ -71,20 +71,20 @@ def missing_taps(form: Submission) -> Done:
             count_as=count_as,
         )
 
-    return _sign(form, draft)
+    return sign_plan(form, draft)
 
 
 @routes.action("/adjustments/paid", "Recording the payment")
 def paid(form: Submission) -> Done:
     wristband, amount, note = map(form.text, ("wristband", "amount", "note"))
-    return _sign(form, partial(plan_payment, wristband=wristband, amount=amount, note=note))
+    return sign_plan(form, partial(plan_payment, wristband=wristband, amount=amount, note=note))
 
 
 @routes.action("/adjustments/correct", "Recording the correction")
 def correct(form: Submission) -> Done:
     source, target = (parse_party(f"{form.text(side)}:{form.text(side + '_name')}") for side in ("from", "to"))
     amount, note = form.text("amount"), form.text("note")
-    return _sign(form, lambda holdings: plan_correction(holdings, amount, source, target, note, _night(form)))
+    return sign_plan(form, lambda holdings: plan_correction(holdings, amount, source, target, note, _night(form)))
 
 
 @routes.action("/adjustments/expire", "Finding the unclaimed balances")
@@ -94,9 +94,9 @@ def expire(form: Submission) -> Done:
 
 @routes.action("/adjustments/restore", "Restoring expired balances")
 def restore(form: Submission) -> Done:
-    return _sign(form, partial(plan_restoration, wristband=form.text("wristband")))
+    return sign_plan(form, partial(plan_restoration, wristband=form.text("wristband")))
 
 
 @routes.action("/adjustments/cancel", "Cancelling the adjustment")
 def cancel(form: Submission) -> Done:
-    return _sign(form, partial(plan_cancellation, wanted_id=form.text("adjustment")))
+    return sign_plan(form, partial(plan_cancellation, wanted_id=form.text("adjustment")))

@@ -22,6 +22,7 @@ from mesh.office.limits import LIMITS, LimitsChange, change_limits, parse_count
 from mesh.office.seller import vat_number_warning
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.state import load_office
+from mesh.office.tickets.exposure import ticket_exposure
 from mesh.office.venue import read_config
 from mesh.remedies import advise
 from mesh.views.config.document import VenueConfig
@@ -39,7 +40,7 @@ routes = Routes()
 @routes.page("/settings")
 def settings(visit: Visit) -> Page:
     with visit.replica() as replica:
-        config = replica.config
+        config, tickets = replica.config, ticket_exposure(replica.holdings.views)
     keys = KeySettings.of(config)
     return Page(
         "settings.html",
@@ -47,7 +48,7 @@ def settings(visit: Visit) -> Page:
         fields=_fields,
         inputs=partial(_inputs, config),
         describe=describe_value,
-        exposure=venue_exposure(visit.venue, config),
+        exposure=venue_exposure(visit.venue, config, tickets),
         warning=" ".join(chip_limit_lines(config)),
         newest_rules=RULES_LATEST,
         keys=keys,

@@ -24,6 +24,7 @@ REASON_LABELS: Final = {
     Reason.EXPIRY: "Expired balance",
     Reason.CORRECTION: "Correction",
     Reason.OWN_PURCHASES: "Own purchases",
+    Reason.DUPLICATE_CREDIT: "Duplicate ticket credit",
 }
 _DOUBTS: Final = {
     Doubt.IN_SERVICE: "The device may still sync",
@@ -98,9 +99,12 @@ def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
 
 
 def plan_lines(plan: AdjustmentPlan, title: str = "Adjustments to sign") -> Iterator[str]:
-    tables = plan_tables(plan, title)
+    return table_lines(plan_tables(plan, title), plan_notes(plan))
+
+
+def table_lines(tables: Iterable[Table], notes: Iterable[str]) -> Iterator[str]:
     sections = (format_section(one.title, format_table(one.rows, "<" * one.text_columns + ">")) for one in tables)
-    return join_sections(*sections, plan_notes(plan))
+    return join_sections(*sections, notes)
 
 
 def manual_adjustments(plan: AdjustmentPlan) -> dict[str, tuple[str, ...]]:

@@ -20,7 +20,7 @@ from mesh.office.payouts.payer import PAYER_FIELDS, Payer
 from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
 from mesh.office.payouts.procedure import Export, Reversal
 from mesh.office.payouts.runs import Run, short_id, total_minor
-from mesh.remedies import BackUp, CancelRun, ListCases, ListClaims, SettleMissingTaps, advise, option
+from mesh.remedies import BackUp, CancelRun, ChargeDuplicates, ListCases, ListClaims, SettleMissingTaps, advise, option
 from mesh.views.payable import Hold
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.payouts import PayoutState, SignedPayout
@@ -57,6 +57,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Check your bank statement, then use 'tapmesh payouts confirm' or ", CancelRun().phrase("'cancel'"), "."
     ),
     Hold.RESERVED: "Sync that till. If it is lost and did not pay, see 'tapmesh venue release --help'.",
+    Hold.DUPLICATE_CREDIT: advise("To take the duplicate back, ", ChargeDuplicates(), "."),
     Hold.OVERDRAWN: "The next run pays what is left.",
     ClaimHold.COMPETING: ListClaims().phrase("See '{} --competing', then use 'tapmesh payouts choose'.", "Choose one."),
     ClaimHold.UNKNOWN_WRISTBAND: ListClaims().offer("Sync the office, or reject the claim."),

@@ -26,6 +26,7 @@ def register_drawers(report: TakingsReport) -> Iterator[tuple[TillCash, Sequence
                 put_in_minor=sum(day.drawer.put_in_minor for day in days),
                 taken_out_minor=sum(amount for day in days for amount, _ in day.drawer.taken_out),
                 card_top_ups_minor=sum(day.card_top_ups_minor for day in days),
+                ticket_top_ups_minor=sum(day.ticket_top_ups_minor for day in days),
             )
             yield totals, shifts
 
@@ -33,7 +34,8 @@ def register_drawers(report: TakingsReport) -> Iterator[tuple[TillCash, Sequence
 def _has_drawer(shift: ShiftTotals) -> bool:
     day, drawer, cash = shift.day, shift.day.drawer, shift.day.tenders[PaymentMethod.CASH]
     amounts = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor, drawer.taken_out)
-    return shift.signed is not None or any((*amounts, cash.in_minor, cash.back_minor, day.card_top_ups_minor))
+    top_ups = day.card_top_ups_minor, day.ticket_top_ups_minor
+    return shift.signed is not None or any((*amounts, cash.in_minor, cash.back_minor, *top_ups))
 
 
 def drawer_fields(report: TakingsReport) -> list[dict[str, object]]:
@@ -50,6 +52,7 @@ def drawer_fields(report: TakingsReport) -> list[dict[str, object]]:
             "taken_out_minor": till.taken_out_minor,
             "box_minor": till.box_minor,
             "card_top_ups_minor": till.card_top_ups_minor,
+            "ticket_top_ups_minor": till.ticket_top_ups_minor,
             "shifts": [_shift_fields(shift) for shift in shifts],
         }
         for till, shifts in register_drawers(report)

@@ -140,6 +140,8 @@ class TillCash:
     taken_out_minor: int = 0
     card_top_ups_minor: int = 0
     """Top-ups paid by bank card, which are not in the drawer."""
+    ticket_top_ups_minor: int = 0
+    """Likewise, credit that was bought with tickets."""
 
     @property
     def box_minor(self) -> int:

@@ -96,8 +96,9 @@ class TakingsReport:
             takings = self.adjusted[None if device is None else device.serial]
             takings.sold_minor += max(0, one.sales_minor)
             takings.refunded_minor += max(0, -one.sales_minor)
-            if one.top_ups_minor > 0 or one.reason is Reason.CORRECTION:
+            if one.top_ups_minor > 0 or one.reason in {Reason.CORRECTION, Reason.DUPLICATE_CREDIT}:
                 takings.topped_up_minor += one.top_ups_minor
+                takings.ticket_top_ups_minor += one.top_ups_minor if one.reason is Reason.DUPLICATE_CREDIT else 0
             else:
                 takings.paid_out_minor -= one.top_ups_minor
             if one.sales_minor:

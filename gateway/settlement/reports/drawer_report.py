@@ -16,12 +16,15 @@ _OPTIONAL_COLUMNS: Final = ("Rounding", "Cash in", "Cash out")
 
 
 def drawer_lines(report: TakingsReport, money: MoneyFormat) -> Iterator[str]:
-    """Yield the cash that moved through each drawer, the count of each shift, and the top-ups by card."""
+    """Yield the cash that moved through each drawer, the count of each shift, and the other top-ups."""
     labels, drawers = register_labels(report.devices.values()), list(register_drawers(report))
     cash = [(labels[till.serial], _cash_figures(till)) for till, _ in drawers]
     shifts = [(labels[till.serial], shift) for till, of_till in drawers for shift in of_till]
     by_card = [
         (labels[till.serial], {"Top-ups": till.card_top_ups_minor}) for till, _ in drawers if till.card_top_ups_minor
+    ]
+    by_ticket = [
+        (labels[till.serial], {"Top-ups": minor}) for till, _ in drawers if (minor := till.ticket_top_ups_minor)
     ]
     return join_sections(
         format_section(
@@ -30,6 +33,7 @@ def drawer_lines(report: TakingsReport, money: MoneyFormat) -> Iterator[str]:
         ),
         format_section("Drawer counts, including the float", _count_lines(shifts, money)),
         format_section("Top-ups paid by card", format_amounts("Till", by_card, money)),
+        format_section("Ticket credit loaded", format_amounts("Till", by_ticket, money)),
     )
 
 

@@ -35,6 +35,10 @@ class ClosingSummary:
     currency: Currency
     cash_top_ups_minor: int
     card_top_ups_minor: int
+    ticket_top_ups_minor: int = 0
+    """The loads of credit that was bought with tickets, including duplicates."""
+    duplicate_credit_minor: int = 0
+    """The duplicates among them that a manager has settled. Nobody paid for those."""
     adjusted_top_ups_minor: int
     """The top-ups of managers' adjustments, which state no payment method."""
     credited_top_ups_minor: int
@@ -84,6 +88,7 @@ class ClosingSummary:
     @property
     def paid_in_minor(self) -> int:
         recorded_minor = self.cash_top_ups_minor + self.card_top_ups_minor + self.adjusted_top_ups_minor
+        recorded_minor += self.ticket_top_ups_minor - self.duplicate_credit_minor
         return recorded_minor - self.untrusted_top_ups_minor + self.credited_top_ups_minor
 
     @property
@@ -170,14 +175,21 @@ def replica_summary(
 
 
 def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterable[SignedPayout]) -> dict[str, Any]:
-    total, adjusted_minor = takings.total(), sum_takings(takings.adjusted.values()).topped_up_minor
+    total, adjusted = takings.total(), sum_takings(takings.adjusted.values())
+    duplicate_minor = -adjusted.ticket_top_ups_minor
+    adjusted_minor = adjusted.topped_up_minor + duplicate_minor
     by_state = Counter[PayoutState]()
     for payout in payouts:
         by_state[payout.state] += payout.body.amount_minor
     return {
         "venue": config.name,
         "currency": config.currency,
-        "cash_top_ups_minor": total.topped_up_minor - total.card_top_ups_minor - adjusted_minor,
+        "cash_top_ups_minor": total.topped_up_minor
+        - total.card_top_ups_minor
+        - total.ticket_top_ups_minor
+        - adjusted_minor,
+        "ticket_top_ups_minor": total.ticket_top_ups_minor + duplicate_minor,
+        "duplicate_credit_minor": duplicate_minor,
         "card_top_ups_minor": total.card_top_ups_minor,
         "adjusted_top_ups_minor": adjusted_minor,
         "cash_payouts_minor": total.paid_out_minor,

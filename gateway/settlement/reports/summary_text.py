@@ -18,6 +18,8 @@ def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:
     return {
         "  Top-ups in cash": summary.cash_top_ups_minor,
         "+ Top-ups by card": summary.card_top_ups_minor,
+        **_term("Ticket credit loaded", summary.ticket_top_ups_minor),
+        **_term("Ticket credit loaded twice", -summary.duplicate_credit_minor),
         **_term("Missing top-ups and corrections", summary.adjusted_top_ups_minor),
         **_term("Top-ups after a revoked till's cutoff", -summary.untrusted_top_ups_minor),
         **_term(f"Top-ups {action} by a manager", summary.credited_top_ups_minor),

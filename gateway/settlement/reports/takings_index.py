@@ -31,6 +31,7 @@ from mesh.core.kinds import SELLING, Kind
 from mesh.entries.fields import BODY, KIND, LOG_ID, SEQ
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.stock import StockKey
+from mesh.entries.supplement import SUPPLEMENT_KINDS
 from mesh.entries.tap_body import peek_tap
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.night.holdings import Holdings
@@ -51,7 +52,7 @@ _AMOUNTS: Final = attrgetter(*SUMMED_FIELDS)
 _FINGERPRINT_BYTES: Final = 8
 _MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 60 * _MINUTE_MS
-_DESCRIBES_NEXT_ENTRY: Final = frozenset({Kind.SUPPLEMENT, Kind.ADJUSTMENT})
+_DESCRIBES_NEXT_ENTRY: Final = frozenset({*SUPPLEMENT_KINDS, Kind.ADJUSTMENT})
 
 _Unposted: TypeAlias = Mapping[bytes, Mapping[bytes, int]]
 """See :class:`mesh.views.night.wristbands.WristbandFindings`."""
@@ -143,7 +144,7 @@ class _Totals:
         hour_rows, line_rows, minute_rows, cashier_rows, shift_rows = tables
         hours: dict[Any, Takings] = {}
         for key, amounts, by_method in hour_rows:
-            hours[tuple(key)] = takings = Takings(*amounts)
+            hours[tuple(key)] = takings = Takings(**dict(zip(SUMMED_FIELDS, amounts, strict=True)))
             takings.by_method.update({PaymentMethod(method): minor for method, minor in by_method.items()})
         lines = {_intern(tuple(key)): SalesTotal(*total) for key, *total in line_rows}
         minutes: dict[Any, int] = {tuple(key): minor for key, minor in minute_rows}

@@ -191,12 +191,14 @@ def takings_rows(
 ) -> Iterator[Sequence[str | int]]:
     """Yield a CSV header and a row per device and hour. The rows of managers' adjustments have no hour."""
     methods = takings_columns(report.total().by_method)
-    yield (*_COLUMNS, *(method.name.lower() for method in methods), *_EXTRA_COLUMNS)
+    has_tickets = any(takings.ticket_top_ups_minor for takings in report.hours.values())
+    yield (*_COLUMNS, *(method.name.lower() for method in methods), *_EXTRA_COLUMNS, *["ticket credit"] * has_tickets)
     hours = sorted(report.hours.items(), key=lambda item: (item[0][1], item[0][0]))
     rows = [(report.devices[serial].name, format_hour(start_ms), takings) for (serial, start_ms), takings in hours]
     for name, hour, takings in rows + [(name, "", takings) for name, _, takings in _adjusted(report)]:
         others = (takings.by_method[method] for method in methods)
-        amounts = _format_all((*_amounts(takings), *others, *_extras(takings)), currency)
+        tickets = [takings.ticket_top_ups_minor] * has_tickets
+        amounts = _format_all((*_amounts(takings), *others, *_extras(takings), *tickets), currency)
         yield [NameCell(name), hour, takings.sales, *amounts]
 
 

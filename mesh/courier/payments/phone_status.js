@@ -192,6 +192,7 @@ function describeUpdates(some) {
   const [one, many] = new Map([
     ["block", [_("1 blocked wristband"), _("{count} blocked wristbands", { count })]],
     ["reissue", [_("1 replaced wristband"), _("{count} replaced wristbands", { count })]],
+    ["ticket", [_("1 ticket used twice"), _("{count} tickets used twice", { count })]],
     ["revocation", [_("1 revoked device"), _("{count} revoked devices", { count })]],
     ["fork", [_("1 untrusted device"), _("{count} untrusted devices", { count })]],
     ["decision", [_("1 manager's decision"), _("{count} manager's decisions", { count })]],

@@ -8,6 +8,7 @@ from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.entries.card_refund import RefundState, decode_card_refund
+from mesh.entries.supplement import SUPPLEMENT_KINDS
 from mesh.errors import PeerError
 from mesh.office.cutoff.history import CLOCK_TOLERANCE_MS, DeviceHistory, HistoryEntry, LogHistory
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset
@@ -62,7 +63,7 @@ def build_timeline(history: DeviceHistory) -> list[TimelineRow]:
 
 def _is_listed(log: LogHistory, entry: HistoryEntry, *, has_money: bool) -> bool:
     """Return False for entries that are committed with the next one, and so are no place for a cutoff."""
-    if entry.kind in {Kind.GENESIS, Kind.GIVEAWAY, Kind.ADJUSTMENT, Kind.SUPPLEMENT, Kind.CLOSE}:
+    if entry.kind in {Kind.GENESIS, Kind.GIVEAWAY, Kind.ADJUSTMENT, *SUPPLEMENT_KINDS, Kind.TICKET_LOAD, Kind.CLOSE}:
         return False
     if entry.kind == Kind.CARD_REFUND:
         return _is_refunded(entry)

@@ -113,7 +113,8 @@ def compute_figures(entries: Iterable[Fields], adjustments: Sequence[AppliedAdju
     totals = defaultdict[tuple[Item, int | None, PaymentMethod], SalesTotal](SalesTotal)
     for posting, times in (postings + tally(journal.unposted())).items():
         takings.add(posting, times)
-        if (item := _ITEMS.get(posting.account)) is not None:
+        # The ticket shop took the money for a ticket's credit, so the trader does not owe it.
+        if (item := _ITEMS.get(posting.account)) is not None and posting.method is not PaymentMethod.TICKET:
             totals[item, posting.rate, posting.method].credit(posting, times)
     for item, method, amount_minor in (part for one in adjustments for part in one.takings()):
         totals[item, None, method].add(0, amount_minor, None)

@@ -38,4 +38,9 @@ class DoubleSpendDetected:
     case: bytes
 
 
-DeviceNotice: TypeAlias = DoubleSpendDetected | HostNotice
+@dataclass(frozen=True, slots=True)
+class TicketLoadedTwice:
+    ticket: bytes
+
+
+DeviceNotice: TypeAlias = DoubleSpendDetected | TicketLoadedTwice | HostNotice

@@ -15,7 +15,9 @@ from mesh.entries.confirmation import encode_confirmation
 from mesh.entries.wristband_record import key_id
 from mesh.limits import CONFIRMATION_DEVICES_MAX, CONFIRMATION_UPDATES_MAX
 from mesh.shell.devices.device import Device
+from mesh.shell.devices.notices import TicketLoadedTwice
 from mesh.shell.service.heartbeats import append_telemetry
+from mesh.shell.service.tickets import acknowledge_ticket_lists
 from mesh.views.monitoring.urgent_updates import UrgentUpdate
 
 INTERVAL_S_MIN: Final = 1.0
@@ -24,9 +26,17 @@ INTERVAL_S_PER_DEVICE: Final = 0.05
 
 
 async def run_confirmations(device: Device) -> NoReturn:
+    """Confirm updates and ticket lists, and announce each ticket that was loaded twice."""
+    announced = set[int]()
     while True:
         await trio.sleep(max(INTERVAL_S_MIN, INTERVAL_S_PER_DEVICE * len(device.devices.all())))
-        await confirm_updates(device, await read_updates(device))
+        updates = await read_updates(device)
+        for update in updates:
+            if update.ticket is not None and update.id not in announced:
+                announced.add(update.id)
+                device.notify(TicketLoadedTwice(update.ticket))
+        await confirm_updates(device, updates)
+        await acknowledge_ticket_lists(device)
 
 
 async def read_updates(device: Device) -> list[UrgentUpdate]:

@@ -7,11 +7,13 @@ from collections.abc import Callable
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.ticket_code import ticket_number
 from mesh.shell.devices import notices
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.own_revocation import revocation_alerts
 from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.system.output import Json, Output
+from mesh.views.tickets.duplicates import find_duplicates
 from mesh.views.wristbands.evidence import SignedTap, verify_proof
 from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.risk import Risk, assess_at_reader
@@ -29,6 +31,8 @@ def emit_notice(notice: notices.DeviceNotice, device: Device, output: Output) ->
     match notice:
         case notices.DoubleSpendDetected():
             _emit_double_spend(notice, device, output)
+        case notices.TicketLoadedTwice(ticket):
+            _emit_duplicate_credit(ticket, device, output)
         case notices.ForkDetected(log_id, from_seq):
             author = author_name(device, log_id)
             text = (
@@ -117,6 +121,22 @@ def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, outp
         taps=[_tap_fields(tap) for tap in taps],
         case=notice.case.hex(),
     )
+
+
+def _emit_duplicate_credit(ticket: bytes, device: Device, output: Output) -> None:
+    with device.views.changing:
+        loads, duplicates = device.views.tickets.credit(ticket).loads, find_duplicates(device.views.tickets, ticket)
+    if not (open_minor := sum(max(0, duplicate.open_minor) for duplicate in duplicates)):
+        return
+    fields: list[dict[str, Json]] = [load.fields(author_name(device, load.log_id)) for load in loads]
+    places = " and ".join(
+        "{till} (wristband {wristband}, log {log} seq {seq}, entry {entry})".format_map(load) for load in fields
+    )
+    text = (
+        f"DOUBLE SPEND of ticket {ticket_number(ticket)}: {amount_formatter(device)(open_minor)} was loaded twice. The "
+        f"duplicate cannot be spent or paid out here. See 'tapmesh tickets show'. It was loaded at {places}"
+    )
+    output.emit("duplicate_credit", text, ticket=ticket_number(ticket), amount_minor=open_minor, loads=fields)
 
 
 def _describe_tap(tap: SignedTap, amount: Callable[[int], str]) -> str:

@@ -27,6 +27,7 @@ _RECORD_NAMES: Final = {
     "issue": "first top-up",
     "top_up": "top-up",
     "reissue": "wristband replacement",
+    "ticket": "duplicate ticket alert",
     "drawer_deposit": "cash-in",
     "drawer_withdrawal": "cash-out",
 }

@@ -38,6 +38,7 @@ from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from mesh.testing.shell.machine import SimMachine
 from mesh.views.register.vouchers import Redemption
+from mesh.views.tickets.credit import TicketCredit
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH
@@ -182,6 +183,9 @@ class MonitoredVenue:
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
         return self._inner.account_of(presented)
+
+    def ticket_credit(self, ticket: bytes) -> TicketCredit:
+        return self._inner.ticket_credit(ticket)
 
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return self._inner.card_refunds_due(serial)

@@ -14,7 +14,7 @@ from mesh.core.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
 from mesh.core.currency import Currency
 from mesh.core.ledger_address import is_ledger_address, parse_ledger_address
 from mesh.entries.fields import is_bytes_of
-from mesh.limits import AMOUNT_MINOR_MAX, GUEST_PAGE_ADDRESS_CHARS_MAX, SELLER_TEXT_CHARS_MAX
+from mesh.limits import AMOUNT_MINOR_MAX, GUEST_PAGE_ADDRESS_CHARS_MAX, SELLER_TEXT_CHARS_MAX, TICKET_TILLS_CHARS_MAX
 from mesh.remedies import Refusal, option
 from mesh.views.config.override_pin import STORED_PIN_BYTES
 from mesh.views.config.setting_types import (
@@ -183,6 +183,17 @@ class OptionalFields:
             "If off, tills show the guest page's QR code for each new wristband. Importing the codes switches it on.",
             row="Wristbands have printed codes: {value}",
             section="services",
+        ),
+    ] = None
+    ticket_tills: Annotated[
+        str | None,
+        Setting(
+            text(TICKET_TILLS_CHARS_MAX),
+            "--ticket-tills",
+            "Tills that load ticket credit",
+            "Names of the only tills that may load ticket credit, separated by commas. An empty value allows all.",
+            default="all tills",
+            row="Ticket credit loads only at: {value}",
         ),
     ] = None
 

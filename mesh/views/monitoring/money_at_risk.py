@@ -98,7 +98,7 @@ def sum_money_at_risk(entries: Iterable[bytes]) -> MoneyAtRisk:
                     amount_minor = till.amount_minor + excess.pop((entry.log_id, entry.seq), 0)
                     drawer.append((_DRAWER_RECORDS[till.what], Subtotal(1, amount_minor)))
                 case Kind.SUPPLEMENT:
-                    excess[entry.log_id, entry.seq + 1] = decode_supplement(entry.body).excess_minor
+                    excess[entry.log_id, entry.seq + 1] = decode_supplement(entry.body, entry.kind).excess_minor
                     continue
                 case _:
                     continue

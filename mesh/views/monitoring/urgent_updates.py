@@ -24,6 +24,8 @@ from mesh.entries.tap_validation import TapValidation, VoidOrReissue
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
 from mesh.views.monitoring.priority_entries import DECISION_KINDS
+from mesh.views.tickets.credit import SignedLoad
+from mesh.views.tickets.view import TicketsView
 from mesh.views.wristbands.decisions import blocking_conflicts
 from mesh.views.wristbands.reissues import outgoing_reissues
 from mesh.views.wristbands.view import WristbandsView
@@ -40,6 +42,8 @@ class UpdateType(StrEnum):
     DECISION = "decision"
     REISSUE = "reissue"
     """A wristband was replaced, which blocks the old one."""
+    TICKET = "ticket"
+    """A ticket's credit was loaded twice."""
     # These are not urgent, and come from `ListUpdatesView`.
     PRICES = "prices"
     STAFF = "staff"
@@ -55,6 +59,7 @@ class UrgentUpdate:
     """The log id and seq of entries that are enough to learn of it."""
     card: bytes | None = None
     """The wristband that it blocks."""
+    ticket: bytes | None = None
 
     def rank(self) -> tuple[int, int]:
         """Return a sort key that follows the order of `UpdateType`."""
@@ -69,8 +74,8 @@ class _Evaluation(NamedTuple):
 class UrgentUpdatesView:
     """The updates in force. A wristband is evaluated on demand, and again only after an entry that concerns it."""
 
-    def __init__(self, root: VenueRoot, cards: WristbandsView, tables: Tables) -> None:
-        self._root, self._cards, self._trust = root, cards, cards.trust
+    def __init__(self, root: VenueRoot, cards: WristbandsView, tables: Tables, tickets: TicketsView) -> None:
+        self._root, self._cards, self._trust, self._tickets = root, cards, cards.trust, tickets
         self._reissued: Table[bool] = tables.open("reissued wristbands")
         self._control: Table[tuple[str, bytes, int, bytes]] = tables.open("urgent entries", decode=tuple, cached=True)
         """The type, log id, seq and entry id by update id. Of several entries, the smallest is kept."""
@@ -85,12 +90,21 @@ class UrgentUpdatesView:
         for result in results:
             if isinstance(result, tuple):
                 if evaluated:
-                    evaluated.pop(result[0], None)
+                    self._forget_loads(evaluated.pop(result[0], None))
             elif isinstance(result, VoidOrReissue):
                 evaluated.pop(result.card, None)
                 if result.replaced is not None:
                     self._reissued[result.replaced[0]] = True
                     evaluated.pop(result.replaced[0], None)
+
+    def _forget_loads(self, stale: _Evaluation | None) -> None:
+        """A tap that voids a duplicate also ends the update of the other wristband."""
+        for ticket in filter(None, (update.ticket for update in stale.updates)) if stale else ():
+            self.forget(load.body.card for load in self._tickets.signed_loads(ticket))
+
+    def forget(self, cards: Iterable[bytes]) -> None:
+        for card in cards:
+            self._evaluated.pop(card, None)
 
     def fold_aborts(self, batch: EntryBatch) -> None:
         """Add a batch of a money log."""
@@ -124,14 +138,16 @@ class UrgentUpdatesView:
     def all(self) -> list[UrgentUpdate]:
         for card in self.stale_wristbands():
             self.evaluate(card)
-        return [*self._control_updates(), *(update for known in self._evaluated.values() for update in known.updates)]
+        of_wristbands = {update.id: update for known in self._evaluated.values() for update in known.updates}
+        return [*self._control_updates(), *of_wristbands.values()]
 
     def stale_wristbands(self) -> list[bytes]:
         """Return the wristbands that :meth:`all` would evaluate, so that a running device can do so between taps."""
         if self._versions != (versions := (self._trust.version, self._cards.rules())):
             self._versions = versions
             self._evaluated.clear()
-        return sorted({*self._cards.conflict_candidates(), *self._reissued} - self._evaluated.keys())
+        candidates = {*self._cards.conflict_candidates(), *self._reissued, *self._tickets.repeated_wristbands()}
+        return sorted(candidates - self._evaluated.keys())
 
     def evaluate(self, card: bytes) -> None:
         account, taps = self._cards.account(card), [tap for tap, _ in self._cards.taps(card)]
@@ -145,7 +161,17 @@ class UrgentUpdatesView:
             proof = [tap for tap in fork.facts if tap in account.counted and tap.consumed == fork.consumed]
             # Without two valid taps of one record, only the wristband's whole history shows the fork.
             updates.append(update(UpdateType.BLOCK, fork.consumed, proof if len(proof) > 1 else taps))
+        repeated = map(self._tickets.credit, self._tickets.repeated_tickets_of(card))
+        updates += [self._ticket_update(credit.loads) for credit in repeated if credit.duplicate_minor]
         self._evaluated[card] = _Evaluation(tuple(updates), frozenset(tap.tap_id for tap in taps))
+
+    def _ticket_update(self, loads: Sequence[SignedLoad]) -> UrgentUpdate:
+        entries = {(load.log_id, load.seq) for load in loads}
+        for body in (load.body for load in loads):
+            taps = (tap for tap, _ in self._cards.taps(body.card) if tap.tap_id == body.tap_id)
+            entries.update((self._cards.ref(body.card, tap).log_id, tap.seq) for tap in taps)
+        key = update_key(UpdateType.TICKET, b"".join(sorted(load.entry_id for load in loads)))
+        return UrgentUpdate(int.from_bytes(key), UpdateType.TICKET, tuple(sorted(entries)), ticket=loads[0].body.ticket)
 
     def _control_updates(self) -> Iterator[UrgentUpdate]:
         revocations = self._trust.revocations

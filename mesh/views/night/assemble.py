@@ -36,6 +36,7 @@ from mesh.views.night.report import (
     Severity,
 )
 from mesh.views.night.scope import NightChoice, scope_kind, select_night
+from mesh.views.night.tickets import ticket_problems
 from mesh.views.night.verdict import Verdict
 from mesh.views.night.wording import Wording
 
@@ -77,6 +78,7 @@ class NightReporter:
         self._remedies = _remedies(holdings, local)
         self._cases, self._case_problems = cases_section(holdings, self._wording, self._remedies)
         self.money = EventMoney(holdings, self._nights, self._cases, self._wording)
+        self._ticket_problems = list(ticket_problems(holdings, self._wording))
         nights = self._nights
         self._giveaways_of = cache(lambda number: giveaways_section(holdings, nights[number - 1]))
         self._backlogs, self._backlog_problems = backlogs_section(holdings, self._presence.devices)
@@ -111,6 +113,7 @@ class NightReporter:
             *(problem for problem in money.problems if not (is_routine_gap and problem.code == "missing_taps")),
             *card_refund_problems(holdings.views, wording),
             *reissue_override_problems(holdings, nights, number, wording),
+            *self._ticket_problems,
             *large_giveaways,
             *list_conflict_problems(holdings.views),
             *self._backlog_problems,

@@ -19,6 +19,7 @@ _NOUNS: Final[Mapping[str, str]] = {
     UpdateType.FORK: "device fork alert",
     UpdateType.DECISION: "case decision",
     UpdateType.REISSUE: "wristband replacement",
+    UpdateType.TICKET: "duplicate ticket alert",
 }
 
 

@@ -41,6 +41,7 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.REVOKED_DEVICE: "No guest is charged. If these taps are genuine, move the device's cutoff.",
     LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and run 'tapmesh log verify'.",
     LossReason.UNFINISHED_TAP: "Start that reader and tap the wristband again. Until then, nothing is posted.",
+    LossReason.DUPLICATE_CREDIT: "The bar is still paid. Readers decline the duplicate once they have synced.",
     LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",
 }
 _SETTLE_WHEN: Final[Mapping[LossReason, str]] = {

@@ -276,7 +276,7 @@ class Case:
 @dataclass(frozen=True, slots=True)
 class PendingUpdate:
     type: str
-    """One of "block", "revocation", "fork", "decision" and "reissue"."""
+    """One of "block", "revocation", "fork", "decision", "reissue" and "ticket"."""
     wristband: str | None
     """The number of the wristband that it blocks."""
     is_whole_zone: bool

@@ -11,6 +11,7 @@ from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import SELLING, Kind
 from mesh.entries.definition import InvalidEntry
 from mesh.entries.fields import BODY, KIND
+from mesh.entries.supplement import SUPPLEMENT_KINDS
 from mesh.entries.table import DEFINITIONS
 from mesh.entries.till import ClosingTotals
 from mesh.limits import ENTRY_SEQ_MAX
@@ -24,7 +25,7 @@ from mesh.views.register.replay import replay_days
 from mesh.views.sales.journal import Journal, JournalRecord
 from mesh.views.sales.log_order import RegisterLog, money_logs_by_id
 
-POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, Kind.SUPPLEMENT, Kind.ADJUSTMENT, Kind.CARD_REFUND})
+POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, *SUPPLEMENT_KINDS, Kind.ADJUSTMENT, Kind.CARD_REFUND})
 
 
 class RegisterShift(NamedTuple):

@@ -144,6 +144,7 @@ class BusinessDay:
     """The voids of top-ups by card, less the refunds that followed. Negative if those were for an earlier day."""
     signed_after_restore: bool = False
     """True if the Z report differs only because the register had lost entries (:mod:`mesh.views.register.replay`)."""
+    ticket_top_ups_minor: int = 0
     cash_top_ups: Counter[int] = field(default_factory=Counter, init=False, repr=False, compare=False)
     """The amounts by cashier."""
     journal: Journal = field(default_factory=Journal, init=False, repr=False, compare=False)
@@ -204,7 +205,8 @@ class BusinessDay:
         """True if there are no receipts and no money to report."""
         drawer = self.drawer
         cash = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor)
-        other = (self.unitemised_minor, self.credits_minor, self.card_top_ups_minor, self.card_refunds_due_minor)
+        top_ups = (self.card_top_ups_minor, self.ticket_top_ups_minor)
+        other = (self.unitemised_minor, self.credits_minor, *top_ups, self.card_refunds_due_minor)
         return not (self.receipts or any(cash) or any(other) or drawer.taken_out or self.adjustments)
 
     def ties_out(self, signed: ClosingTotals | None) -> bool:
@@ -350,6 +352,8 @@ def _add_other(day: BusinessDay, posting: Posting, times: int) -> None:
             discounts.minor += debit_minor
         case SalesAccount.TOP_UPS if posting.method is PaymentMethod.CASH:
             day.drawer.top_ups_minor -= debit_minor
+        case SalesAccount.TOP_UPS if posting.method is PaymentMethod.TICKET:
+            day.ticket_top_ups_minor -= debit_minor
         case SalesAccount.TOP_UPS:
             day.card_top_ups_minor -= debit_minor
         case SalesAccount.CARD_REFUNDS_DUE:

@@ -155,6 +155,7 @@ class _Sections:
             *self._amounts((_("Wristband sales"), day.unitemised_minor), (_("Wristband credits"), -day.credits_minor)),
             *self._amounts(*((label, -day.adjusted_minor(why)) for why, label in CREDIT_LABELS.items()), indent="  "),
             *self._amounts((_("Top-ups by card"), day.card_top_ups_minor)),
+            *self._amounts((_("Ticket credit"), day.ticket_top_ups_minor)),
         ]
         if rows:
             yield from (self._text(_("WITHOUT A RECEIPT")), *rows)
@@ -307,6 +308,7 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
         "voided_top_ups_minor": day.adjusted_minor(None),
         "card_refunds_due_minor": day.card_refunds_due_minor,
         "card_top_ups_minor": day.card_top_ups_minor,
+        "ticket_top_ups_minor": day.ticket_top_ups_minor,
         "tenders": {
             method.name.lower(): {"in_minor": total.in_minor, "back_minor": total.back_minor}
             for method, total in sorted(day.tenders.items())

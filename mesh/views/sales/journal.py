@@ -17,7 +17,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.entries.adjustment import Adjustment, decode_adjustment
 from mesh.entries.card_refund import CardRefund, decode_card_refund
 from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.supplement import Supplement, decode_supplement
+from mesh.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
 from mesh.entries.tap_body import decode_abort, peek_tap
 from mesh.entries.till import TillAction, TillBody, decode_till
 from mesh.views.sales.postings import Postings, SalesAccount, rounding_postings, transfer
@@ -118,8 +118,8 @@ class Journal:
             return self._post_till(decode_till(body), time_ms, supplement)
         if kind == Kind.CARD_REFUND:
             return self._post_card_refund(decode_card_refund(body), time_ms)
-        if kind == Kind.SUPPLEMENT:
-            self._supplement = log_id, seq + 1, decode_supplement(body)
+        if kind in SUPPLEMENT_KINDS:
+            self._supplement = log_id, seq + 1, decode_supplement(body, kind)
         elif kind == Kind.ADJUSTMENT:
             self._adjustment = log_id, seq + 2, decode_adjustment(body)
         elif kind == Kind.ABORT:

@@ -46,6 +46,8 @@ class SalesAccount(IntEnum):
     DRAWER = auto()
     VOUCHERS = auto()
     GIVEN = auto()
+    TICKETS = auto()
+    """Credit that guests paid to the ticket shop."""
 
 
 PAYMENT_ACCOUNTS: Final[Mapping[PaymentMethod, SalesAccount]] = {
@@ -54,6 +56,7 @@ PAYMENT_ACCOUNTS: Final[Mapping[PaymentMethod, SalesAccount]] = {
     PaymentMethod.CASH: SalesAccount.DRAWER,
     PaymentMethod.VOUCHER: SalesAccount.VOUCHERS,
     PaymentMethod.GIVEN: SalesAccount.GIVEN,
+    PaymentMethod.TICKET: SalesAccount.TICKETS,
 }
 assert PAYMENT_ACCOUNTS.keys() == set(PaymentMethod), "every payment method needs an account"
 

@@ -23,9 +23,9 @@ from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import Kind, Operation
 from mesh.core.tables import Table, Tables
 from mesh.entries.fields import KIND, SEQ
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import SALE
-from mesh.entries.supplement import Supplement, decode_supplement
+from mesh.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
 from mesh.entries.tap_body import peek_tap
 from mesh.entries.till import TillAction, decode_till
 from mesh.errors import PeerError
@@ -38,12 +38,12 @@ RUN_ENTRIES: Final = 64
 """A run is closed at this length. Longer runs take less space, but more time to split."""
 _PAGE_ENTRIES: Final = 2048
 _OTHER_TENDER: Final = re.compile(
-    b"\x83[%b]" % re.escape(bytes(method for method in PaymentMethod if method is not PaymentMethod.WRISTBAND))
+    b"\x83[%b]" % re.escape(bytes(method for method in PAYMENT_METHODS if method is not PaymentMethod.WRISTBAND))
 )
 """The first CBOR bytes of a tender that is not a wristband. Searching for them avoids decoding most other sales."""
 _CONTROL_SIGNS: Final[dict[int, int]] = {Operation.SALE: 1, Operation.VOID: -1}
 # Plain integers, because looking up an enum member is slow.
-_TAP, _SALE, _TILL, _SUPPLEMENT = int(Kind.TAP), int(Kind.SALE), int(Kind.TILL), int(Kind.SUPPLEMENT)
+_TAP, _SALE, _TILL = int(Kind.TAP), int(Kind.SALE), int(Kind.TILL)
 
 
 class Totals(NamedTuple):
@@ -112,8 +112,8 @@ def read_movements(entries: Iterable[Fields], genesis: Genesis, root: VenueRoot)
                     yield seq, _receipt_totals(postings + rounding), (nonce,), None
             elif kind == _TILL:
                 yield _till_movement(seq, body, supplement)
-            elif kind == _SUPPLEMENT:
-                latest, described_seq = decode_supplement(body), seq + 1
+            elif kind in SUPPLEMENT_KINDS:
+                latest, described_seq = decode_supplement(body, kind), seq + 1
         except (PeerError, IndexError):
             continue
 
@@ -173,7 +173,7 @@ class RunningTotalsView:
         log_id, entries, first_seq = batch.log_id, batch.fields, batch.first_seq
         if log_id in self._own_logs:
             return
-        if first_seq and entries[0][KIND] != _SUPPLEMENT and not self._covers(log_id, first_seq - 1):
+        if first_seq and entries[0][KIND] not in SUPPLEMENT_KINDS and not self._covers(log_id, first_seq - 1):
             self._add(log_id, Run(first_seq, first_seq, None))
             entries, first_seq = entries[1:], first_seq + 1
         parts, nonces = list[Totals](), tuple[bytes, ...]()
@@ -183,7 +183,7 @@ class RunningTotalsView:
             if cash_count is not None or seq - first_seq >= RUN_ENTRIES - 1:
                 self._add(log_id, Run(first_seq, seq, add_up(parts), nonces, cash_count))
                 first_seq, parts, nonces = seq + 1, [], ()
-        last_seq = next((fields[SEQ] for fields in reversed(entries) if fields[KIND] != _SUPPLEMENT), -1)
+        last_seq = next((fields[SEQ] for fields in reversed(entries) if fields[KIND] not in SUPPLEMENT_KINDS), -1)
         if first_seq <= last_seq:
             self._add(log_id, Run(first_seq, last_seq, add_up(parts), nonces))
 

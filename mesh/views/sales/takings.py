@@ -33,6 +33,8 @@ class Takings:
     rounding_minor: int = 0
     by_method: Counter[PaymentMethod] = field(default_factory=Counter)
     """Net sales by the payment methods other than wristbands."""
+    ticket_top_ups_minor: int = 0
+    """The part of `topped_up_minor` that was bought with tickets."""
 
     @property
     def owed_minor(self) -> int:
@@ -62,6 +64,7 @@ class Takings:
             case SalesAccount.TOP_UPS:
                 self.topped_up_minor -= debit_minor
                 self.card_top_ups_minor -= debit_minor if posting.method is PaymentMethod.CARD else 0
+                self.ticket_top_ups_minor -= debit_minor if posting.method is PaymentMethod.TICKET else 0
             case SalesAccount.PAYOUTS:
                 self.paid_out_minor += debit_minor
             case SalesAccount.ROUNDING:

@@ -53,6 +53,7 @@ class LossReason(StrEnum):
     REJECTED_TOP_UP = "rejected_top_up"
     CORRECTION = "correction"
     OWN_PURCHASES = "own_purchases"
+    DUPLICATE_CREDIT = "duplicate_credit"
 
 
 REASON_TEXTS: Final[Mapping[LossReason, str]] = {
@@ -76,6 +77,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.REJECTED_TOP_UP: "a manager rejected an untrusted top-up",
     LossReason.CORRECTION: "a manager made a correction",
     LossReason.OWN_PURCHASES: "a manager charged the guest for purchases with a replaced wristband",
+    LossReason.DUPLICATE_CREDIT: "a ticket's credit was loaded twice, and the duplicate was spent",
 }
 TOP_UP_REASONS: Final = frozenset({LossReason.MISSING_TOP_UP, LossReason.REJECTED_TOP_UP})
 """These correct the amount that guests paid in, and are therefore no part of the amount lost."""
@@ -84,6 +86,7 @@ _ADJUSTMENT_REASONS: Final = {
     Reason.MISSING_TAPS: LossReason.WRITTEN_OFF_GAP,
     Reason.CORRECTION: LossReason.CORRECTION,
     Reason.OWN_PURCHASES: LossReason.OWN_PURCHASES,
+    Reason.DUPLICATE_CREDIT: LossReason.DUPLICATE_CREDIT,
 }
 
 
@@ -190,6 +193,8 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
     for branches in account.conflicts:
         if len(taps := [txn for txn in branches.facts if txn.operation != MOVED_AWAY]) > 1:
             return LossReason.DOUBLE_SPEND, taps
+    if any(one.body.reason is Reason.DUPLICATE_CREDIT and one.body.wristband_minor for one in account.adjustments):
+        return LossReason.DUPLICATE_CREDIT, []
     if paid_out_minor(account.payouts):
         by_hand = (one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.PAID_BY_HAND)
         return LossReason.ADJUSTED if any(by_hand) else LossReason.PAID_OUT, []

@@ -63,7 +63,7 @@ def paid_before_reissue_minor(predecessors: Iterable[WristbandAccount]) -> int:
 def disposed_minor(account: WristbandAccount) -> int:
     """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count."""
     bodies = [] if account.conflicts else [signed.body for signed in account.adjustments]
-    reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES}
+    reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES, Reason.DUPLICATE_CREDIT}
     return paid_out_minor(account.payouts) - sum(min(0, one.wristband_minor) for one in bodies if one.reason in reasons)
 
 

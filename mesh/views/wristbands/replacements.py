@@ -206,3 +206,14 @@ def with_successors(cards: Wristbands, first: Iterable[bytes], origin: bytes) ->
             found[new] = old
             pending += [(one, new) for one in replacements(cards, new, outgoing_reissues(cards.account(new)))]
     return found
+
+
+def with_predecessors(cards: Wristbands, card: bytes) -> Iterator[bytes]:
+    """Yield a wristband, and all that a reissue, valid or not, has moved to it."""
+    pending, seen = [card], {card}
+    while pending:
+        member = pending.pop()
+        yield member
+        earlier = cards.replaced_by_reissue(member) - seen
+        seen |= earlier
+        pending += earlier

@@ -1,0 +1,131 @@
+"""`tapmesh tickets`: credit that guests bought with their tickets."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from gateway.office.commands.adjust import sign_plan, signing_options
+from gateway.office.commands.claims import json_option
+from gateway.office.commands.publish import decide_and_publish
+from gateway.office.text import tickets as text
+from gateway.office.text.adjustments import table_lines
+from mesh.commands.inspection import print_json
+from mesh.commands.list_import import NotConfirmed, read_list_file
+from mesh.commands.options import FILE, venue_option
+from mesh.commands.output import echo, echo_lines, is_declined
+from mesh.core.csv_export import encode_csv
+from mesh.limits import TICKET_FILE_BYTES_MAX
+from mesh.office.manager import manager_holdings
+from mesh.office.tickets.books import TicketBooks, read_books
+from mesh.office.tickets.charges import plan_charges
+from mesh.office.tickets.importing import ImportPlan, import_credit
+from mesh.office.tickets.orders import load_orders
+from mesh.office.tickets.shop_list import read_shop_list
+from mesh.office.venue import read_config
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.system.files import write_new_file
+
+
+@click.group()
+def tickets() -> None:
+    """Import the credit that guests bought with their tickets, which tills then load offline."""
+
+
+@tickets.command("import")
+@click.argument("file", type=FILE)
+@click.option(
+    "--product",
+    "products",
+    metavar="NAME",
+    multiple=True,
+    help="A product that is credit, by name or id. Repeatable.  [default: as in the last import]",
+)
+@click.option("--withdraw-absent", is_flag=True, help="Also withdraw the credit that FILE does not list.")
+@signing_options
+def import_command(
+    file: Path,
+    products: tuple[str, ...],
+    venue: Path,
+    *,
+    withdraw_absent: bool,
+    dry_run: bool,
+    yes: bool,
+    as_json: bool,
+    **network: Any,
+) -> None:
+    """Publish the paid credit in a ticket shop's list, and withdraw what was cancelled.
+
+    FILE is pretix's order export, or a CSV file or workbook with the columns 'ticket code' and 'credit'. Importing
+    again publishes only the changes.
+    """
+    data = read_list_file(file, csv_bytes_max=TICKET_FILE_BYTES_MAX, meaning="the ticket shop's list")
+    shop = read_shop_list(data, read_config(venue).card_id_key)
+
+    def report(plan: ImportPlan, *, is_signed: bool) -> None:
+        if as_json:
+            print_json({**text.plan_document(plan), "is_signed": is_signed and plan.has_changes})
+        else:
+            echo(text.imported_text(plan) if is_signed else "Preview: nothing was signed.")
+
+    def review(plan: ImportPlan) -> None:
+        if not as_json:
+            echo_lines(table_lines(text.plan_tables(plan), text.plan_notes(plan)))
+        if dry_run:
+            report(plan, is_signed=False)
+            raise click.exceptions.Exit
+        if plan.has_changes and not (yes or as_json) and is_declined("Sign this?"):
+            raise NotConfirmed("nothing was signed")
+
+    def decide() -> bool:
+        plan = import_credit(venue, shop, products, review, withdraw_absent=withdraw_absent)
+        report(plan, is_signed=True)
+        return plan.has_changes
+
+    decide_and_publish(venue, network, decide)
+
+
+def _read_books(venue: Path) -> TicketBooks:
+    open_authority(venue / AUTHORITY_DIRECTORY)
+    with manager_holdings(venue) as holdings:
+        return read_books(holdings, load_orders(venue))
+
+
+@tickets.command()
+@venue_option
+@json_option
+def show(venue: Path, *, as_json: bool) -> None:
+    """Show what became of the credit, and which withdrawals are safe to refund.
+
+    This reads the office's copy of the logs. 'tapmesh venue publish' updates it.
+    """
+    books = _read_books(venue)
+    if as_json:
+        print_json(text.books_document(books))
+    else:
+        echo_lines(table_lines(text.books_tables(books), text.books_notes(books)))
+
+
+@tickets.command()
+@click.argument("file", type=FILE)
+@click.option("--cancelled", is_flag=True, help="List the cancelled credit instead.")
+@click.option("--decimal-comma", is_flag=True, help="Write semicolons and decimal commas.")
+@venue_option
+def export(file: Path, venue: Path, *, cancelled: bool, decimal_comma: bool) -> None:
+    """Write the credit that was never loaded to a new CSV file, by order, for refunds in the shop."""
+    books = _read_books(venue)
+    write_new_file(file, encode_csv(text.refund_rows(books, cancelled=cancelled), decimal_comma=decimal_comma))
+    echo_lines([f"Wrote {file}. Refund only the rows that are marked as safe.", *text.books_notes(books)])
+
+
+@tickets.command()
+@click.option(
+    "--keep", metavar="WRISTBAND", default="", help="The wristband that keeps its credit.  [default: the first]"
+)
+@signing_options
+def charge(keep: str, **options: Any) -> None:
+    """Take back the credit that was loaded twice. What was already spent is the venue's loss."""
+    sign_plan(partial(plan_charges, keep=keep), **options)

@@ -1,0 +1,74 @@
+"""Ticket credit: importing the shop's list, its books, duplicates and the export for refunds."""
+
+from __future__ import annotations
+
+import secrets
+from functools import partial
+
+from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.pages.adjustments import sign_plan
+from gateway.office.text import tickets as text
+from mesh.core.csv_export import encode_csv
+from mesh.errors import LocalError
+from mesh.limits import TICKET_FILE_BYTES_MAX
+from mesh.office.tickets.books import TicketBooks, read_books
+from mesh.office.tickets.charges import plan_charges
+from mesh.office.tickets.importing import ImportPlan, import_credit
+from mesh.office.tickets.orders import load_orders
+from mesh.office.tickets.shop_list import read_shop_list
+from mesh.office.venue import read_config
+
+routes = Routes()
+
+
+def _read_books(visit: Visit) -> TicketBooks:
+    with visit.replica() as replica:
+        return read_books(replica.holdings, load_orders(visit.venue))
+
+
+@routes.page("/tickets")
+def tickets(visit: Visit) -> Page:
+    books = _read_books(visit)
+    return Page(
+        "tickets.html", credit=books, tables=list(text.books_tables(books)), notes=list(text.books_notes(books))
+    )
+
+
+@routes.page("/tickets/refunds.csv")
+def refunds(visit: Visit) -> Download:
+    cancelled, decimal_comma = (bool(visit.query.get(name)) for name in ("cancelled", "decimal_comma"))
+    content = encode_csv(text.refund_rows(_read_books(visit), cancelled=cancelled), decimal_comma=decimal_comma)
+    return Download(f"{'cancelled' if cancelled else 'never-loaded'}-credit.csv", "text/csv; charset=utf-8", content)
+
+
+@routes.action("/tickets/upload", "Reading the shop's list")
+def upload(form: Submission) -> Page:
+    """Keep the list in memory while products are chosen. Unlike the file, it has no codes or names."""
+    data = form.upload("list", csv_bytes_max=TICKET_FILE_BYTES_MAX)
+    shop, token = read_shop_list(data, read_config(form.venue).card_id_key), secrets.token_hex(8)
+    form.office.shop_lists = {token: shop}
+    return Page(
+        "ticket_products.html", token=token, products=shop.describe_products(), chosen=load_orders(form.venue).products
+    )
+
+
+@routes.action("/tickets/import", "Importing the credit")
+def import_list(form: Submission) -> Done:
+    if (shop := form.office.shop_lists.get(form.text("list"))) is None:
+        raise LocalError("upload the list again: another one was uploaded since, or the office was restarted")
+    if shop.products and not form.all("product"):
+        raise LocalError("choose the products that are credit. Nothing was imported")
+
+    def review(plan: ImportPlan) -> None:
+        if plan.has_changes:
+            tables, notes = list(text.plan_tables(plan)), list(text.plan_notes(plan))
+            form.confirm("ticket_preview.html", button="Sign", tables=tables, notes=notes)
+
+    plan = import_credit(form.venue, shop, form.all("product"), review, withdraw_absent=form.flag("withdraw_absent"))
+    unchanged = [] if plan.has_changes else [*text.absent_text(plan), *text.plan_notes(plan)]
+    return Done(text.imported_text(plan), *unchanged, to="/tickets")
+
+
+@routes.action("/tickets/charge", "Charging the duplicates")
+def charge(form: Submission) -> Done:
+    return sign_plan(form, partial(plan_charges, keep=form.text("keep")), to="/tickets")

@@ -1,0 +1,204 @@
+"""The texts about ticket credit that commands and pages share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, fields
+from typing import Any, Final
+
+from gateway.office.text.adjustments import Table
+from mesh.core.csv_export import NameCell
+from mesh.core.text import format_count
+from mesh.core.ticket_code import ticket_number
+from mesh.formatting.labels import format_local_minute
+from mesh.office.tickets.books import Fate, ShopItem, TicketBooks
+from mesh.office.tickets.importing import ImportPlan, Tally
+from mesh.office.tickets.shop_list import Place
+from mesh.remedies import ChargeDuplicates, advise, option
+from mesh.views.register.sales import format_plain_amount
+from mesh.views.wristbands.number import wristband_number
+
+_ROWS_MAX: Final = 50
+_TALLIES: Final = {
+    "paid": "Paid credit in this list",
+    "added": "To add",
+    "moved": "To move to new codes",
+    "withdrawn": "To withdraw",
+    "absent": "Absent from this list, and kept",
+}
+
+
+def plan_tables(plan: ImportPlan) -> Iterator[Table]:
+    money = plan.currency.format
+    tallies: dict[str, Tally] = {label: getattr(plan, name) for name, label in _TALLIES.items()}
+    rows = [(label, f"{one.tickets:,}", money(one.amount_minor)) for label, one in tallies.items()]
+    shown = [row for index, row in enumerate(rows) if index < 2 or row[1] != "0"]
+    yield Table(f"Credit from {', '.join(plan.products) or 'every row'}", 1, [("", "Tickets", "Amount"), *shown])
+    cancelled = sorted((_name(plan.orders.places.get(one), one), money(minor)) for one, minor in plan.cancelled.items())
+    yield from _table("Cancelled, but already loaded", 1, ("Ticket", "Amount"), cancelled)
+
+
+def plan_notes(plan: ImportPlan) -> Iterator[str]:
+    yield from plan.notes
+    if plan.absent.tickets:
+        choice = option("add --withdraw-absent", "tick 'Withdraw credit that this list lacks'")
+        yield advise("If this list is complete, and the absent credit was cancelled, ", choice, ".")
+    if plan.restored.tickets:
+        amount = plan.currency.format(plan.restored.amount_minor)
+        yield f"Warning: {amount} of the credit to add was withdrawn earlier. Is this the newest export?"
+    if plan.cancelled:
+        yield "Warning: credit that is already loaded stays on its wristband. Do not refund it in the shop."
+
+
+def absent_text(plan: ImportPlan) -> Iterator[str]:
+    if plan.absent.tickets:
+        amount, tickets = plan.currency.format(plan.absent.amount_minor), format_count(plan.absent.tickets, "ticket")
+        yield f"{amount} on {tickets} is absent from this list, and was kept."
+
+
+def imported_text(plan: ImportPlan) -> str:
+    if not plan.has_changes:
+        return "Nothing has changed, so nothing was signed."
+    signed = f"Signed the changes to {format_count(len(plan.raised) + len(plan.lowered), 'ticket')}."
+    if not plan.withdrawn.tickets:
+        return signed
+    place = option("'tapmesh tickets show'", "this page")
+    return advise(signed, " Refund withdrawn credit in the shop only once ", place, " says that it is safe.")
+
+
+def plan_document(plan: ImportPlan) -> dict[str, Any]:
+    cancelled = [
+        _place_fields(plan.orders.places.get(one), one) | {"amount_minor": minor}
+        for one, minor in plan.cancelled.items()
+    ]
+    tallies = {name: asdict(getattr(plan, name)) for name in (*_TALLIES, "restored")}
+    return {
+        "currency": plan.currency.code,
+        "products": plan.products,
+        **tallies,
+        "cancelled": cancelled,
+        "notes": plan.notes,
+    }
+
+
+def books_tables(books: TicketBooks) -> Iterator[Table]:
+    money = books.currency.format
+    amounts = {
+        "  Loaded": books.loaded_minor,
+        "+ Withdrawn": books.withdrawn_minor,
+        "+ Never loaded": books.never_loaded_minor,
+        "= Imported": books.imported_minor,
+    }
+    yield Table(f"Credit of {format_count(books.tickets, 'ticket')}", 1, [("", "Amount"), *_rows(amounts, books)])
+    if books.duplicate_minor:
+        amounts = {
+            "  Held back, not charged yet": books.open_minor,
+            "+ Taken back": books.duplicate_minor - books.open_minor - books.lost_minor,
+            "+ Lost": books.lost_minor,
+            "= Loaded twice": books.duplicate_minor,
+        }
+        yield Table("Duplicates", 1, [("", "Amount"), *_rows(amounts, books)])
+    loads = [
+        (
+            _name(one.place, load.body.ticket),
+            *(till, format_local_minute(load.time_ms), wristband_number(load.body.card)),
+            *(f"{load.log_id.hex()} {load.seq}", "duplicate" if load == one.duplicate.load else ""),
+            money(load.body.amount_minor),
+        )
+        for one in books.double_loads
+        for till, load in one.loads
+        if one.duplicate.amount_minor
+    ]
+    yield from _table("Loaded twice", 6, ("Ticket", "Till", "Time", "Wristband", "Log and entry", "", "Amount"), loads)
+    cancelled = sorted(
+        (one for one in books.items if one.fate is not Fate.NEVER_LOADED), key=lambda one: not one.obstacle
+    )
+    rows = [(_name(one.place, one.ticket), one.fate.value, _verdict(one), money(one.amount_minor)) for one in cancelled]
+    yield from _table("Cancelled credit", 3, ("Ticket", "State", "Safe to refund", "Amount"), rows)
+
+
+def books_notes(books: TicketBooks) -> Iterator[str]:
+    money = books.currency.format
+    if not books.loading_tills:
+        yield "Warning: no till may load credit. Enrol one, or check the setting 'Tills that load ticket credit'."
+    else:
+        yield f"Credit is loaded at: {', '.join(books.loading_tills)}."
+    if books.outdated_tills:
+        yield f"Not known to have the whole list: {', '.join(books.outdated_tills)}."
+    elif books.loading_tills:
+        yield "Every till has the whole list."
+    if unsafe_minor := books.total(Fate.WITHDRAWN, is_safe=False):
+        yield f"Do not refund {money(unsafe_minor)} of the withdrawn credit yet: it may still be loaded."
+    elif books.total(Fate.WITHDRAWN):
+        yield "Every withdrawal has reached every till, and is safe to refund in the shop."
+    if unsafe := {one.obstacle for one in books.items if one.fate is Fate.NEVER_LOADED and one.obstacle}:
+        amount = money(books.total(Fate.NEVER_LOADED, is_safe=False))
+        yield f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}."
+    if books.unlisted_minor:
+        yield f"Warning: tills have loaded a further {money(books.unlisted_minor)} that no trusted import has."
+    if any(one.duplicate.open_minor for one in books.double_loads):
+        yield advise("To settle the duplicates, ", ChargeDuplicates(), ".")
+
+
+def books_document(books: TicketBooks) -> dict[str, Any]:
+    amounts = {one.name: getattr(books, one.name) for one in fields(books) if one.name.endswith("_minor")}
+    return {
+        "currency": books.currency.code,
+        "exponent": books.currency.exponent,
+        "tickets": books.tickets,
+        **amounts,
+        "loading_tills": books.loading_tills,
+        "outdated_tills": books.outdated_tills,
+        "cancelled": [
+            _place_fields(one.place, one.ticket)
+            | {
+                "state": one.fate.value,
+                "amount_minor": one.amount_minor,
+                "is_safe": not one.obstacle,
+                "obstacle": one.obstacle,
+            }
+            for one in books.items
+            if one.fate is not Fate.NEVER_LOADED
+        ],
+        "duplicates": [
+            _place_fields(one.place, one.duplicate.load.body.ticket)
+            | {
+                "wristband": wristband_number(one.duplicate.load.body.card),
+                "amount_minor": one.duplicate.amount_minor,
+                "open_minor": one.duplicate.open_minor,
+                "loads": [load.fields(till) for till, load in one.loads],
+            }
+            for one in books.double_loads
+        ],
+    }
+
+
+def refund_rows(books: TicketBooks, *, cancelled: bool = False) -> Iterator[Sequence[str]]:
+    """Yield a CSV header and the credit that was never loaded, or else the cancelled credit, by order."""
+    yield "order", "position", "ticket", "state", "amount", "safe to refund"
+    for one in (one for one in books.items if (one.fate is Fate.NEVER_LOADED) != cancelled):
+        amount = format_plain_amount(one.amount_minor, books.currency)
+        yield *map(NameCell, one.place), ticket_number(one.ticket), one.fate.value, amount, _verdict(one)
+
+
+def _table(title: str, text_columns: int, heading: Sequence[str], rows: Sequence[Sequence[str]]) -> Iterator[Table]:
+    if rows:
+        more = f", the first {_ROWS_MAX} of {len(rows):,}" if len(rows) > _ROWS_MAX else ""
+        yield Table(title + more, text_columns, [heading, *rows[:_ROWS_MAX]])
+
+
+def _rows(amounts: dict[str, int], books: TicketBooks) -> list[tuple[str, str]]:
+    return [(label, books.currency.format(amount_minor)) for label, amount_minor in amounts.items()]
+
+
+def _verdict(item: ShopItem) -> str:
+    return f"no: {item.obstacle}" if item.obstacle else "yes"
+
+
+def _name(place: Place | None, ticket: bytes) -> str:
+    order = "-".join(filter(None, place or ()))
+    return f"{order} ({ticket_number(ticket)})" if order else ticket_number(ticket)
+
+
+def _place_fields(place: Place | None, ticket: bytes) -> dict[str, Any]:
+    return {**(place or Place("", ""))._asdict(), "ticket": ticket_number(ticket)}

@@ -1,0 +1,151 @@
+"""What became of the imported credit, and which of it can be refunded in the shop. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple
+
+from mesh.core.currency import Currency
+from mesh.office.payouts.planning import event_config
+from mesh.office.tickets.orders import ShopOrders
+from mesh.office.tickets.shop_list import Place
+from mesh.views.night.holdings import Holdings
+from mesh.views.night.nights import find_nights
+from mesh.views.night.provisional import find_finality
+from mesh.views.tickets.credit import SignedLoad, TicketCredit
+from mesh.views.tickets.duplicates import Duplicate, all_duplicates
+from mesh.views.tickets.tills import loading_tills, may_load, tills_in_service
+from mesh.views.wristbands.losses import LossReason, explain_losses
+
+
+class Fate(StrEnum):
+    """Why a part of a ticket's credit concerns the shop. The values appear in CSV and JSON."""
+
+    NEVER_LOADED = "never loaded"
+    WITHDRAWN = "withdrawn"
+    CANCELLED = "cancelled after loading"
+
+
+class ShopItem(NamedTuple):
+    place: Place
+    ticket: bytes
+    fate: Fate
+    amount_minor: int
+    obstacle: str
+    """Why a refund in the shop is not safe; empty if it is."""
+
+
+class DoubleLoad(NamedTuple):
+    place: Place
+    duplicate: Duplicate
+    loads: Sequence[tuple[str, SignedLoad]]
+    """All the loads of that ticket, each with its till's name."""
+
+
+@dataclass(frozen=True, slots=True)
+class TicketBooks:
+    """`imported_minor` is the sum of the next three amounts."""
+
+    currency: Currency
+    tickets: int
+    imported_minor: int
+    loaded_minor: int
+    withdrawn_minor: int
+    never_loaded_minor: int
+    unlisted_minor: int
+    """Loads beyond every import, which an untrusted list or a dishonest till explains."""
+    duplicate_minor: int
+    open_minor: int
+    """The part of the duplicates that no manager has charged yet."""
+    lost_minor: int
+    """The part of the others that was spent."""
+    items: Sequence[ShopItem]
+    double_loads: Sequence[DoubleLoad]
+    loading_tills: Sequence[str]
+    outdated_tills: Sequence[str]
+    """The tills in service that have not acknowledged every list."""
+
+    def total(self, fate: Fate, *, is_safe: bool | None = None) -> int:
+        return sum(one.amount_minor for one in self.items if one.fate is fate and is_safe in {None, not one.obstacle})
+
+
+def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
+    views, tickets, safety = holdings.views, holdings.views.tickets, _RefundSafety(holdings)
+    credits_, duplicates = list(tickets.all()), list(all_duplicates(tickets))
+    unlisted_minor = sum(max(0, one.loaded_minor - one.imported_minor) for one in credits_)
+
+    def describe(duplicate: Duplicate) -> DoubleLoad:
+        ticket = duplicate.load.body.ticket
+        loads = [(holdings.geneses[load.log_id].certificate.name, load) for load in tickets.credit(ticket).loads]
+        return DoubleLoad(orders.places.get(ticket, Place("", "")), duplicate, loads)
+
+    return TicketBooks(
+        currency=event_config(views).currency,
+        tickets=sum(bool(one.imported_minor) for one in credits_),
+        imported_minor=sum(one.imported_minor for one in credits_),
+        loaded_minor=sum(one.loaded_minor for one in credits_) - unlisted_minor,
+        withdrawn_minor=sum(one.withdrawn_minor for one in credits_),
+        never_loaded_minor=sum(one.unloaded_minor for one in credits_),
+        unlisted_minor=unlisted_minor,
+        duplicate_minor=sum(one.amount_minor for one in duplicates),
+        open_minor=sum(max(0, one.open_minor) for one in duplicates),
+        lost_minor=_lost_minor(holdings, {charge.card for one in duplicates for charge in one.charges}),
+        items=sorted(item for credit in credits_ for item in _shop_items(credit, orders, safety)),
+        double_loads=list(map(describe, duplicates)),
+        loading_tills=[till.name for till in loading_tills(views)],
+        outdated_tills=[name for name, acks in safety.acks if tickets.lists().keys() - acks.keys()],
+    )
+
+
+def _lost_minor(holdings: Holdings, charged: set[bytes]) -> int:
+    accounts = map(holdings.views.cards.account, charged)
+    losses = (loss for one in accounts for loss in explain_losses(one, (), lambda log: False, has_gaps=False))
+    return sum(loss.amount_minor for loss in losses if loss.reason is LossReason.DUPLICATE_CREDIT)
+
+
+class _RefundSafety:
+    def __init__(self, holdings: Holdings) -> None:
+        views = holdings.views
+        self.acks = [(till.name, views.tickets.acknowledged(till.serial)) for till in tills_in_service(views)]
+        self._is_final = views.closes.last_night() is not None and not find_finality(holdings).is_provisional
+        parts = (part for night in find_nights(views) for part in night.devices)
+        gone = {*views.trust.revocations.serials(), *(part.device.serial for part in parts if part.write_off)}
+        self._gone = [
+            (one.name, views.tickets.acknowledged(one.serial))
+            for one in views.devices.all()
+            if one.serial in gone and may_load(views, one)
+        ]
+
+    def obstacle(self, credit: TicketCredit, fate: Fate) -> str:
+        if fate is Fate.CANCELLED:
+            return "it is on a wristband"
+        if credit.interrupted:
+            return "an interrupted tap may have loaded it"
+        if fate is Fate.NEVER_LOADED and not self._is_final:
+            return "tills can still load it"
+
+        def unconfirmed(tills: Sequence[tuple[str, dict[bytes, list[bytes]]]]) -> str:
+            is_cleared = fate is Fate.WITHDRAWN
+            return ", ".join(
+                name
+                for name, acks in tills
+                if not is_cleared or credit.ticket in acks.get(credit.list_id, [credit.ticket])
+            )
+
+        if not self._is_final and (names := unconfirmed(self.acks)):
+            return f"not confirmed by {names}"
+        return (names := unconfirmed(self._gone)) and f"a lost or revoked till may have loaded it: {names}"
+
+
+def _shop_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety) -> Iterator[ShopItem]:
+    amounts = {
+        Fate.NEVER_LOADED: credit.unloaded_minor,
+        Fate.WITHDRAWN: 0 if credit.ticket in orders.replaced else credit.withdrawn_minor,  # Its new code has that.
+        Fate.CANCELLED: credit.cancelled_minor,
+    }
+    for fate, amount_minor in amounts.items():
+        if amount_minor:
+            place = orders.places.get(credit.ticket, Place("", ""))
+            yield ShopItem(place, credit.ticket, fate, amount_minor, safety.obstacle(credit, fate))

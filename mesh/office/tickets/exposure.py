@@ -1,0 +1,54 @@
+"""The most that duplicate loads of ticket credit can cost."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import NamedTuple
+
+from mesh.core.currency import Currency
+from mesh.core.text import format_count
+from mesh.office.manager import manager_holdings
+from mesh.remedies import advise, option
+from mesh.views.device_views import DeviceViews
+from mesh.views.tickets.tills import loading_tills
+
+
+class TicketExposure(NamedTuple):
+    """Each till can load a ticket once before it hears of the others, so only the first load is paid for."""
+
+    tills: int
+    largest_minor: int
+    imported_minor: int
+
+    @property
+    def per_ticket_minor(self) -> int:
+        return max(0, self.tills - 1) * self.largest_minor
+
+    @property
+    def total_minor(self) -> int:
+        return max(0, self.tills - 1) * self.imported_minor
+
+    def fields(self) -> dict[str, int]:
+        return {**self._asdict(), "per_ticket_minor": self.per_ticket_minor, "total_minor": self.total_minor}
+
+    def explain(self, currency: Currency) -> list[str]:
+        if not self.imported_minor:
+            return []
+        if self.tills < 2:
+            return [f"Ticket credit: {format_count(self.tills, 'till')} may load it, so none can be loaded twice."]
+        text = (
+            f"Ticket credit: {self.tills} tills may load it. While they are disconnected, one ticket can cost "
+            f"({self.tills} - 1) x {currency.format(self.largest_minor)} = {currency.format(self.per_ticket_minor)}, "
+            f"and all tickets {currency.format(self.total_minor)}. To lower that, allow fewer tills"
+        )
+        return [advise(text, option(" with 'tapmesh venue edit --ticket-tills'", " to load it"), ".")]
+
+
+def ticket_exposure(views: DeviceViews) -> TicketExposure:
+    amounts = [credit.imported_minor for credit in views.tickets.imported()]
+    return TicketExposure(len(loading_tills(views)), max(amounts, default=0), sum(amounts))
+
+
+def read_ticket_exposure(venue: Path) -> TicketExposure:
+    with manager_holdings(venue) as holdings:
+        return ticket_exposure(holdings.views)

@@ -1,0 +1,1 @@
+"""Credit that guests bought with their tickets (docs/spec/tickets.md)."""

@@ -1,0 +1,56 @@
+"""Finding the ticket that a scanner has typed, whatever keyboard layout the scanner and this machine are set to.
+
+A scanner presses the keys of its own layout, and the browser reads them by the machine's. The page therefore sends the
+text that it saw, and then the keys by their US labels. The command is `ticket TEXT [KEYS]`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from mesh.core.ticket_code import is_ticket_code, ticket_id
+from mesh.views.device_views import DeviceViews
+
+COMMAND: Final = "ticket"
+_QWERTZ: Final = ("yzYZ", "zyZY")
+_AZERTY: Final = ("qwaz;QWAZ:!@#$%^&*()", "azqwmAZQWM1234567890")
+_LAYOUTS: Final = {
+    "German": (_QWERTZ, ("/?]}&)<>\\!@$%^*(_", '-_+*/=;:#!"$%&()?')),
+    "Swiss": (_QWERTZ, ("/?!#&)<>\\%^*(_", "-_+*/=;:$%&()?")),
+    "French": (_AZERTY, ("68>=+,<.m/M]\\15-", "-_/=+;.:,!?$*&()")),
+    "Belgian": (_AZERTY, ("=+>/?,<.m8M]}15-", "-_/=+;.:,!?$*&()")),
+    "Canadian French": (("#`", "/#"),),
+}
+"""Pairs of US keys and the characters that they type. British keys differ in none that codes use."""
+_TABLES: Final = [str.maketrans(*map("".join, zip(*pairs, strict=True))) for pairs in _LAYOUTS.values()]
+
+
+def readings(words: list[str]) -> Iterator[str]:
+    """Yield the codes that a scan may stand for, most likely first.
+
+    >>> "wax+Z9/m=" in readings(["zqx+W(>;="])
+    True
+    """
+    yield from words
+    yield from (words[-1].translate(table) for table in _TABLES if words)
+
+
+def find_ticket(views: DeviceViews, words: list[str]) -> bytes | None:
+    """Return the id of the imported ticket that the words of a scan stand for."""
+    config = views.venue.document()
+    if config is None or not views.tickets.is_used:
+        return None
+    ids = (ticket_id(config.card_id_key, code) for code in readings(words[:2]))
+    return next((ticket for ticket in ids if views.tickets.credit(ticket).list_id), None)
+
+
+def scanned_words(views: DeviceViews, line: str) -> list[str] | None:
+    """Return the scan in a line, or None for another command. A terminal gets a bare code."""
+    match line.split():
+        case [command, *words] if command.lower() == COMMAND:
+            return words
+        case [code] if is_ticket_code(code) and find_ticket(views, [code]) is not None:
+            return [code]
+        case _:
+            return None
