@@ -22,6 +22,7 @@ from reader.orders.operations import (
     BALANCE_SYNC,
     OPERATIONS,
     SHOWS_NUMBER,
+    TICKET_CREDIT,
     TOP_UP_VOID,
     Handover,
     OperationInfo,
@@ -217,6 +218,8 @@ def previous_order_text(previous: PreviousOrder, currency: Currency, *, is_repla
     if previous.ended is not None and previous.ended.operation is Operation.SALE:
         replaced = _("It replaces the {order}, which was not charged.")
         ended = _("The {order} was cancelled and not charged.")
+    elif previous.ended is not None and previous.ended.info is TICKET_CREDIT:
+        replaced = ended = _("The previous {order} was not loaded.")
     else:
         replaced = _("It replaces the {order}, which was not completed.")
         ended = _("The {order} was cancelled.")

@@ -1,0 +1,225 @@
+"""Credit that was bought with the ticket, with the real programs.
+
+Set TAPMESH_SCREENSHOTS to a directory to save the till's screens.
+"""
+
+import csv
+import json
+import os
+import shlex
+from pathlib import Path
+
+import pytest
+
+from mesh.core.kinds import Kind
+from mesh.shell.service.night import open_holdings
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.inspected_screen import Gallery, InspectedScreen
+from tests.support.browser.scanner import scan
+from tests.support.office import running_office
+from tests.support.processes.commands import SETTLEMENT, TAPMESH
+from tests.support.processes.deployment import HOST, Reader, create_office, enrol, load_bootstrap_bundle, peer_option
+from tests.support.processes.manual import DOCS, plain_commands
+from tests.support.processes.payouts import Festival, execute, tap
+from tests.support.processes.programs import eventually, run_ok
+from tests.support.ticket_shop import CREDIT, GUEST, code_of, export, order
+
+pytestmark = pytest.mark.full
+IBAN = "DE89370400440532013000"
+BOUGHT = {"PLAIN": "50.00", "TORNX": "32.50", "TWICE": "40.00", "GONEX": "15.00", "NEVER": "12.00", "LATER": "10.00"}
+
+
+def ticket(name):
+    return f"ticket {code_of(name)}"
+
+
+def refusal(till, line):
+    return till.request(line, "refused")["reason"]
+
+
+def tear(till, line, image, after_bytes):
+    till.present(image, "--tear-after", str(after_bytes))
+    till.program.type(line)
+    while till.program.until("amber")["notice"] != "hold_again":
+        pass
+
+
+def import_export(festival, cancelled=(), **more):
+    orders = (
+        order(name, price, *more.get(name, ()), status="canceled" if name in cancelled else "paid")
+        for name, price in BOUGHT.items()
+    )
+    (path := festival.directory / "positions.csv").write_bytes(export(*orders, language="de"))
+    return json.loads(festival.at_office("tickets", "import", path, "--product", CREDIT, "--json"))
+
+
+def books(festival):
+    festival.at_office("venue", "publish")
+    return json.loads(run_ok(TAPMESH, "tickets", "show", "--json", "--venue", festival.office))
+
+
+def load_offline(north, south):
+    """Return the wristbands' numbers."""
+    numbers = {"plain": tap(north, ticket("PLAIN"), "wrong")}
+    assert "voided in full" in refusal(north, "correct topup 20")
+    assert north.tap("void topup", "wrong")["method"] == "ticket"
+    numbers["plain"] = tap(north, code_of("PLAIN"), "plain")  # A scanner types no command.
+    used = refusal(north, ticket("PLAIN"))
+    assert "EUR 50.00 was loaded at Till" in used and numbers["plain"] in used
+    assert "has no credit" in refusal(north, ticket("OTHER"))
+    assert code_of("OTHER") not in refusal(north, code_of("OTHER"))
+
+    tear(north, ticket("TORNX"), "torn", 50)
+    north.program.kill()
+    north.start()
+    assert north.request(ticket("TORNX"), "amber")["notice"] in {"hold_again", "unfinished_at_start"}
+    north.present("torn")
+    green = north.program.until("green")
+    north.remove_wristband()
+    assert green["balance_minor"] == 32_50
+
+    numbers |= {"torn": green["wristband"], "later": tap(north, ticket("LATER"), "later")}
+    numbers |= {"first": tap(north, ticket("TWICE"), "first"), "second": tap(south, ticket("TWICE"), "second")}
+    assert south.tap("payout", "second")["reason"] == "ticket_unconfirmed"
+    tap(south, "sale 6.50", "second")
+    return numbers
+
+
+def test_credit_is_loaded_offline_and_the_event_ends_with_nothing_owed(tmp_path, stack):
+    festival = Festival(tmp_path, stack)
+    north, south = festival.till, festival.bar
+    assert import_export(festival)["added"] == {"tickets": 6, "amount_minor": 159_50}
+    load_bootstrap_bundle(festival.office, north.directory, south.directory)
+    for till in (north, south):
+        till.start()
+        till.request("float 100")
+    numbers = load_offline(north, south)
+
+    changes = import_export(festival, {"GONEX"}, LATER=["5.00"])
+    assert (changes["added"]["amount_minor"], changes["withdrawn"]["amount_minor"]) == (5_00, 15_00)
+    assert not books(festival)["cancelled"][0]["is_safe"]
+    for till in (north, south):
+        till.program.quit()
+        till.start(festival.peer)
+    for till in (north, south):
+        alert = till.program.first("duplicate_credit")
+        assert [load["wristband"] for load in alert["loads"]] == [numbers["first"], numbers["second"]]
+    eventually(lambda: books(festival)["cancelled"][0]["is_safe"])
+    assert "cancelled in the ticket shop" in refusal(south, ticket("GONEX"))
+    assert south.tap(ticket("LATER"), "later")["balance_minor"] == 15_00
+    assert [north.tap(line, "second")["reason"] for line in ("sale 1", "payout")] == ["duplicate_credit"] * 2
+    tap(north, "sale 20", "plain")
+    assert north.tap("payout", "plain")["amount_minor"] == 30_00
+
+    for till, cash in ((north, "70"), (south, "100")):
+        assert till.request(f"count {cash}", "report")["drawer"]["difference_minor"] == 0
+        festival.close(till)
+    festival.wait_until_complete()
+    festival.at_office("night", "end-event")
+    festival.import_claims(*(f"{numbers[name]};A Guest;{IBAN};;;" for name in ("torn", "later", "first", "second")))
+    assert [held["reasons"] for held in festival.payouts("run")["held_back"]] == [["duplicate_credit"]]
+    festival.at_office("tickets", "charge")
+    festival.wait_until_complete()
+    festival.export(festival.payouts("run", "--sign")["run"], "bank")
+    assert sorted(minor for _, minor in execute(tmp_path / "bank").values()) == [15_00, 32_50, 40_00]
+
+    check_books(festival)
+    stored = b"".join(path.read_bytes() for path in tmp_path.glob("*/**/*") if path.is_file())
+    assert not any(secret.encode() in stored for secret in (*map(code_of, BOUGHT), GUEST))
+
+
+def check_books(festival):
+    tickets = books(festival)
+    names = ("imported", "loaded", "withdrawn", "never_loaded", "duplicate", "lost")
+    assert [tickets[f"{name}_minor"] for name in names] == [164_50, 137_50, 15_00, 12_00, 40_00, 6_50]
+    run_ok(TAPMESH, "tickets", "export", path := festival.directory / "refunds.csv", "--venue", festival.office)
+    (row,) = csv.DictReader(path.read_text("utf-8-sig").splitlines())
+    assert (row["order"], row["amount"], row["safe to refund"]) == ("NEVER", "12.00", "yes")
+    summary = json.loads(run_ok(SETTLEMENT, "summary", "--dir", festival.ledger, "--json"))
+    names = ("paid_in", "cash_top_ups", "duplicate_credit", "lost", "owed_to_guests", "difference")
+    assert [summary[f"{name}_minor"] for name in names] == [137_50, 0, 40_00, 6_50, 0, 0]
+
+
+def open_event(directory, stack, *positions):
+    office = create_office(directory / "event")
+    till = Reader(enrol(office, "Gate A", "till"), stack)
+    (directory / "orders.csv").write_bytes(export(*positions))
+    return office, till
+
+
+def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, require_program):
+    layouts = [(scanner, machine) for scanner in ("us", "de", "fr") for machine in ("us", "de", "fr")]
+    codes = [f"=aqZw+{number}m/Yz0147" for number in range(len(layouts))]
+    orders = (order(f"AB{number}", "25.00", secret=code) for number, code in enumerate([*codes, "2031000417"]))
+    office, till = open_event(tmp_path, stack, *orders)
+    till.start("--screen=0")
+    run_ok(TAPMESH, "tickets", "import", tmp_path / "orders.csv", "--product", CREDIT, *syncing(office, till))
+    browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+    gallery = Gallery((screenshots := os.environ.get("TAPMESH_SCREENSHOTS")) and Path(screenshots) / "tickets")
+    staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
+    staff.reads("Top up")
+
+    def scan_until(code, light, word, layout=("us", "us")):
+        scan(staff.page, code, *layout)
+        staff.sees(light, word)
+        staff.inspect()
+
+    for code, layout in zip(codes, layouts, strict=True):
+        scan_until(code, "plain", "TICKET CREDIT", layout)
+        scan_until(code.swapcase(), "plain", "NOTICE", layout)  # It must not leave the last guest's credit armed.
+    scan_until("2031000417", "plain", "TICKET CREDIT")
+    till.present("broken", "--tear-after", "50")
+    staff.sees("amber", "TAP AGAIN")
+    staff.choose("Cancel")
+    staff.sees("amber", "WRISTBAND KEPT?")
+    staff.choose("No")
+    staff.reads("Destroy that wristband")
+    scan_until("2031000417", "plain", "TICKET CREDIT")
+    till.present()
+    staff.sees("green", "TOPPED UP")
+    staff.inspect()
+    till.remove_wristband()
+    scan_until("2031000417", "plain", "NOTICE")
+    staff.reads("EUR 25.00 was loaded at Gate A")
+    assert not any(gallery.problems.values())
+    with open_holdings(till.directory) as holdings:
+        batches = (batch for log_id in holdings.geneses for batch in holdings.batches(log_id, 1, 100))
+        assert sum(fields[5] == Kind.TAP for batch in batches for fields in batch.fields) == 1
+
+
+def syncing(office, till):
+    return "--venue", office, "--no-mdns", "--interface", HOST, peer_option(till.program)
+
+
+def test_commands_of_the_manual_run(tmp_path, stack):
+    office, till = open_event(tmp_path, stack, [one._replace(product="Wristband credit") for one in order("PLAIN")])
+    files = {"orders.xlsx": tmp_path / "orders.csv", "refunds.csv": tmp_path / "refunds.csv"}
+    till.start()
+    for line in plain_commands((DOCS / "operating/tickets.md").read_text("utf-8")):
+        words = [files.get(word, word) for word in shlex.split(line)[1:]]
+        uses_network = words[1] in {"import", "charge", "publish"}
+        run_ok(TAPMESH, *words, *(syncing(office, till) if uses_network else ("--venue", office)))
+    assert "Ticket credit loads only at: Gate A" in run_ok(TAPMESH, "venue", "show", "--venue", office)
+    assert "PLAIN,1," in files["refunds.csv"].read_text("utf-8")
+    assert "none can be loaded twice" in run_ok(TAPMESH, "exposure", "--venue", office, "--zone", "north=2")
+
+
+def test_office_page_imports_after_a_choice_of_products_and_a_preview(tmp_path, stack):
+    office, _ = open_event(tmp_path, stack)
+    browser = stack.enter_context(running_office(office))
+
+    def upload(*orders, **choices):
+        products = browser.submit(browser.get("/tickets"), "/tickets/upload", list=export(*orders, language="fr"))
+        assert f"{CREDIT} (" in products.text
+        return browser.submit(products, "/tickets/import", **choices)
+
+    orders = order("<b>A1", "50.00"), order("WAITS", "30.00", status="pending"), order("OTHER", "20.00")
+    assert "Choose the products" in upload(*orders).text
+    preview = upload(*orders, product="12")
+    assert "EUR 70.00" in preview.text and "EUR 30.00, not paid" in preview.text
+    assert "Signed the changes to 2 tickets" in browser.confirm(preview).text
+    assert "EUR 50.00 on 1 ticket is absent" in upload(*orders[1:]).text
+    browser.confirm(upload(*orders[1:], withdraw_absent="on"))
+    page = browser.wait_for("/tickets", "not confirmed by Gate A")
+    assert "<b>A1-1" in page.text and "<b>A1" not in page.html
+    assert b"OTHER,1," in browser.get("/tickets/refunds.csv").body

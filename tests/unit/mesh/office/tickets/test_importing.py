@@ -1,0 +1,139 @@
+import pytest
+
+from mesh.core.ticket_code import ticket_id
+from mesh.entries.rules import RULES_TICKETS
+from mesh.errors import LocalError
+from mesh.limits import TICKET_LIST_ROWS_MAX
+from mesh.office.tickets.books import Fate, read_books
+from mesh.office.tickets.importing import Tally, plan_import
+from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
+from mesh.office.tickets.shop_list import read_shop_list
+from tests.support.histories.tickets import KEY, TicketScene
+from tests.support.ticket_shop import CREDIT, code_of, export, order
+
+ANNA, BERT = ticket_id(KEY, code_of("ANNAS")), ticket_id(KEY, code_of("BERTS"))
+
+
+class Shop(TicketScene):
+    def __init__(self):
+        super().__init__()
+        self.orders = ShopOrders()
+        self.read(export(order("ANNAS", "50.00"), order("BERTS", "20.00", "10.00")), [CREDIT])
+
+    def read(self, data, products=(), **options):
+        plan = plan_import(self.holdings().views, read_shop_list(data, KEY), self.orders, products, **options)
+        self.sign(plan.entries())
+        self.orders = plan.orders
+        return plan
+
+    def amounts(self, *tickets):
+        return [self.credit(ticket).amount_minor for ticket in tickets or (ANNA, BERT)]
+
+    def items(self, fate):
+        books = read_books(self.holdings(), self.orders)
+        assert books.imported_minor == books.loaded_minor + books.withdrawn_minor + books.never_loaded_minor
+        return [(one.place.order, one.amount_minor, one.obstacle) for one in books.items if one.fate is fate]
+
+
+def test_second_import_publishes_only_the_changes_and_remembers_the_products():
+    shop = Shop()
+    assert not shop.read(export(order("ANNAS", "50.00"), order("BERTS", "20.00", "10.00"), language="fr")).has_changes
+    plan = shop.read(export(order("ANNAS", "50.00", "15.00"), order("BERTS", "20.00", "10.00")))
+    assert (plan.raised, plan.lowered, plan.added) == ({ANNA: 6500}, {}, Tally(1, 1500))
+
+
+def test_products_must_be_chosen_and_the_rules_must_be_new_enough():
+    data = read_shop_list(export(order("ANNAS", "50.00")), KEY)
+    for rules, products, cause in (
+        (RULES_TICKETS, [], "choose the products"),
+        (RULES_TICKETS, ["Beer"], "no product 'Beer'"),
+        (RULES_TICKETS - 1, [CREDIT], "needs version 5"),
+    ):
+        with pytest.raises(LocalError, match=cause):
+            plan_import(TicketScene(rules).holdings().views, data, ShopOrders(), products)
+
+
+def test_cancelled_credit_is_withdrawn_if_unused_and_reported_if_loaded():
+    shop = Shop()
+    shop.load(ANNA, shop.gates[0])
+    plan = shop.read(export(order("ANNAS", "50.00", status="canceled"), order("BERTS", "20.00", ("10.00", "canceled"))))
+    assert (plan.withdrawn, plan.cancelled, shop.amounts()) == (Tally(1, 1000), {ANNA: 5000}, [0, 2000])
+    assert shop.items(Fate.CANCELLED) == [("ANNAS", 5000, "it is on a wristband")]
+
+
+@pytest.mark.parametrize(
+    ("orders", "absent_minor"),
+    [
+        ([order("ANNAS", "50.00")], 3000),
+        ([order("ANNAS", "50.00"), order("BERTS")], 3000),
+        ([order("ANNAS", "50.00"), order("BERTS", "20.00")], 1000),
+    ],
+)
+def test_absent_credit_is_withdrawn_only_on_request(orders, absent_minor):
+    shop = Shop()
+    plan = shop.read(export(*orders))
+    assert (plan.has_changes, plan.absent) == (False, Tally(1, absent_minor))
+    shop.read(export(*orders), withdraw_absent=True)
+    assert shop.amounts() == [5000, 3000 - absent_minor]
+
+
+def test_earlier_cancellation_does_not_explain_a_later_absence():
+    shop = Shop()
+    shop.read(export(order("BERTS", ("20.00", "canceled"), "10.00")))
+    assert not shop.read(export(order("BERTS", ("20.00", "canceled")))).has_changes
+
+
+def test_paid_credit_stays_while_an_addition_makes_its_order_pending():
+    shop = Shop()
+    assert not shop.read(export(order("ANNAS", "50.00", "15.00", status="pending"))).has_changes
+
+
+def test_plain_list_lowers_an_amount_that_it_states():
+    shop = Shop()
+    plan = shop.read(f"code;credit\n{code_of('ANNAS')};0\n".encode())
+    assert (shop.amounts(), plan.absent) == ([0, 3000], Tally(1, 3000))
+
+
+def test_older_export_warns_that_it_restores_withdrawn_credit():
+    shop = Shop()
+    shop.read(export(order("ANNAS", "50.00", status="canceled")))
+    assert shop.read(export(order("ANNAS", "50.00"))).restored == Tally(1, 5000)
+
+
+def test_new_code_gets_only_what_the_old_one_has_not_loaded():
+    shop, codes = Shop(), ("annas-new-code", "berts-new-code")
+    shop.load(ANNA, shop.gates[0])
+    data = export(order("ANNAS", "50.00", "15.00", secret=codes[0]), order("BERTS", "20.00", "10.00", secret=codes[1]))
+    plan = shop.read(data)
+    assert shop.amounts(ANNA, BERT, *(ticket_id(KEY, code) for code in codes)) == [5000, 0, 1500, 3000]
+    assert (plan.added, plan.moved, plan.withdrawn, plan.absent) == (Tally(1, 1500), Tally(1, 3000), Tally(), Tally())
+    assert not shop.read(data).has_changes
+    assert shop.items(Fate.WITHDRAWN) == shop.items(Fate.CANCELLED) == []
+
+
+def test_withdrawal_is_safe_once_every_till_confirms_that_it_did_not_load():
+    shop = Shop()
+    for gate in shop.gates:
+        shop.acknowledge(gate)
+    shop.read(export(order("ANNAS", "50.00", status="canceled"), order("BERTS", "20.00", "10.00", status="canceled")))
+    shop.acknowledge(shop.gates[0])
+    assert {obstacle for *_, obstacle in shop.items(Fate.WITHDRAWN)} == {"not confirmed by Gate B"}
+    shop.acknowledge(shop.gates[1], overdrawn=[BERT])  # Its load has not arrived.
+    assert shop.items(Fate.WITHDRAWN) == [("ANNAS", 5000, ""), ("BERTS", 3000, "not confirmed by Gate B")]
+    shop.acknowledge(shop.gates[1])  # It has voided that.
+    assert shop.items(Fate.WITHDRAWN) == [("ANNAS", 5000, ""), ("BERTS", 3000, "")]
+
+
+def test_large_import_is_split_into_entries():
+    shop, count = Shop(), 2 * TICKET_LIST_ROWS_MAX + 1
+    plan = shop.read("\n".join(["code,credit", *(f"{code_of(number)},10" for number in range(count))]).encode())
+    assert len(list(plan.entries())) == 3
+    assert sum(credit.amount_minor for credit in shop.holdings().views.tickets.all()) == 8000 + 1000 * count
+
+
+def test_orders_are_saved_and_a_damaged_file_is_named(tmp_path):
+    save_orders(tmp_path, orders := Shop().orders)
+    assert load_orders(tmp_path) == orders
+    (tmp_path / "tickets/orders.json").write_text("[]")
+    with pytest.raises(LocalError, match="import a full export again"):
+        load_orders(tmp_path)

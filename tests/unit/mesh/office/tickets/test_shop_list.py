@@ -1,0 +1,93 @@
+import pytest
+
+from mesh.core.currency import Currency
+from mesh.core.ticket_code import ticket_id
+from mesh.limits import WORKBOOK_CELLS_MAX
+from mesh.office.tickets.shop_list import BadShopList, read_shop_list, sum_credit
+from tests.support.ticket_shop import CREDIT, GUEST, TICKET, Position, code_of, export, export_rows, order
+from tests.support.workbooks import with_rows
+
+KEY, EUR = bytes(16), Currency("EUR", 2)
+SIGNED = "=Q2ZhV+x/9aB3kLm0pQr"
+ORDERS = (
+    order("PLAIN", "40.00"),
+    [*order("GROUP", "10.00", "7.25"), Position("GROUP", 4, TICKET, "75.00")],
+    order("WAITS", "30.00", status="pending"),
+    order("LATER", "31.00", status="pending (confirmed)"),
+    order("GONE2", "32.00", status="canceled (paid fee)"),
+    order("LESS3", "5.00", ("33.00", "canceled")),
+    [Position("ALONE", 1, CREDIT, "1250.00")],
+    order("T0TST", "34.00"),
+    order("SIGND", "20.00", secret=SIGNED),
+    [Position("STOLN", 1, TICKET, "75.00", blocked="Yes"), Position("STOLN", 2, CREDIT, "35.00", add_on_to=1)],
+)
+PAID = {code_of("PLAIN"): 4000, code_of("GROUP"): 1725, code_of("LESS3"): 500, code_of("ALONE"): 125000, SIGNED: 2000}
+
+
+def read(data, *products):
+    shop = read_shop_list(data, KEY)
+    notes = list(shop.notes)
+    listed = sum_credit(shop, shop.find_products(products), EUR, notes.append)
+    return {ticket: credit.paid_minor for ticket, credit in listed.items() if credit.paid_minor}, " ".join(notes)
+
+
+def hashed(amounts):
+    return {ticket_id(KEY, code): minor for code, minor in amounts.items()}
+
+
+@pytest.mark.parametrize("language", ["en", "de", "fr"])
+def test_pretix_export_gives_paid_credit_on_the_code_that_the_guest_shows(language):
+    paid, notes = read(export(*ORDERS, language=language), CREDIT.upper())
+    assert paid == hashed(PAID)
+    for expected in ("2 rows with EUR 61.00, not paid", "EUR 65.00, cancelled", "test mode", "EUR 35.00, blocked"):
+        assert expected in notes
+
+
+def test_workbook_may_be_larger_than_other_lists():
+    positions = [one for number in range(WORKBOOK_CELLS_MAX // 20) for one in order(f"A1{number}", "12.50")]
+    paid, _ = read(with_rows(*export_rows(positions)), "12")
+    assert list(paid.values()) == [1250] * (WORKBOOK_CELLS_MAX // 20)
+
+
+def test_list_keeps_no_code_and_no_name():
+    shop = read_shop_list(export(*ORDERS), KEY)
+    assert not any(secret in repr(shop) for secret in (*PAID, GUEST, "example.org"))
+
+
+def test_question_named_like_a_column_does_not_hide_the_status():
+    rows = export(order("WAITS", "30.00", status="pending"), language="de").decode().splitlines()
+    data = "\n".join([f"{rows[0]};Status", *(f"{row};bezahlt" for row in rows[1:])]).encode()
+    assert read(data, CREDIT)[0] == {}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "ticket code,credit\nk7m2x9q4w8z3,12.50\nK7M2X9Q4W8Z3,20\nk7m2x9q4w8z3,5\nnocredit12345,\n",
+        "Guthaben 2031\n\nName;Code;Betrag\nJörg;k7m2x9q4w8z3;17,50 €\n\nZoé;K7M2X9Q4W8Z3;20\nSumme;;37,50\n",
+        "Billet\tCode-barres\tMontant\nPass\tk7m2x9q4w8z3\t17,5\nPass\tK7M2X9Q4W8Z3\t20,00\n",
+    ],
+)
+def test_any_table_of_codes_and_amounts_is_read_and_case_matters(text):
+    assert read(text.encode("cp1252"))[0] == hashed({"k7m2x9q4w8z3": 1750, "K7M2X9Q4W8Z3": 2000})
+
+
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (b"order code,total\nAAAAA,5\n", "missing column 'ticket code'"),
+        (b"code,credit\n", "no tickets"),
+        (b"code,credit\nk7m2,5\n", "line 2: expected a ticket code"),
+        (b"code;credit\n4,01234E+17;5\n", "original file"),
+        (b"code,credit\n,5\n", "line 2: expected a ticket code"),
+        (b"code,credit\nk7m2x9q4w8z3,-5\n", "line 2: expected a positive amount"),
+        (b"code,credit\nk7m2x9q4w8z3,12,50\n", "line 2: expected 2 cells"),
+        (b"code,credit\n12345678,k7m2x9q4w8z3\n", "line 2: expected a positive amount"),
+        (b"code,credit,status\nk7m2x9q4w8z3,5,pagado\n", "the status must be"),
+        (export(order("PLAIN", "40.00")[1:]), "export all products"),
+    ],
+)
+def test_bad_list_is_refused_without_quoting_a_code(data, cause):
+    with pytest.raises(BadShopList, match=cause) as raised:
+        read(data, CREDIT)
+    assert "k7m2" not in str(raised.value) and str(raised.value).endswith("Nothing was imported")
