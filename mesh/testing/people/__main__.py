@@ -15,6 +15,8 @@ from mesh.testing.people.nights import search as nights_search
 from mesh.testing.people.nights.truth import NightAssertion
 from mesh.testing.people.payouts import search as payouts_search
 from mesh.testing.people.payouts.truth import PayoutAssertion
+from mesh.testing.people.tickets import search as tickets_search
+from mesh.testing.people.tickets.truth import TicketAssertion
 from mesh.testing.people.truth import Assertion
 
 
@@ -25,7 +27,10 @@ from mesh.testing.people.truth import Assertion
 @click.option("--nights", is_flag=True, help="Check the nights of several evenings, instead of the guests' money.")
 @click.option("--payouts", is_flag=True, help="Check the bank payouts after the event instead.")
 @click.option("--books", is_flag=True, help="Check that the books close after ordinary mishaps instead.")
-def main(first: int, last: int | None, *, shrinks: bool, nights: bool, payouts: bool, books: bool) -> None:
+@click.option("--tickets", is_flag=True, help="Check credit that was bought with tickets instead.")
+def main(
+    first: int, last: int | None, *, shrinks: bool, nights: bool, payouts: bool, books: bool, tickets: bool
+) -> None:
     """Run the seeds from FIRST to LAST, or print the story of seed FIRST. The exit code is 1 on a violation."""
     if last is not None and last < first:
         raise click.BadParameter("must not be less than FIRST", param_hint="LAST")
@@ -34,6 +39,7 @@ def main(first: int, last: int | None, *, shrinks: bool, nights: bool, payouts: 
         (nights, nights_search, NightAssertion),
         (payouts, payouts_search, PayoutAssertion),
         (books, books_search, BooksAssertion),
+        (tickets, tickets_search, TicketAssertion),
         (True, money_search, Assertion),
     ]
     search, assertions = next((module, names) for is_chosen, module, names in checks if is_chosen)

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import random
 from collections import defaultdict
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import NONCE_BYTES
 from mesh.limits import CHECK_TIMEOUT_S
-from mesh.testing.people.books.truth import Write
+from mesh.testing.people.books.truth import Purpose, Write
 from mesh.testing.people.counter import NO_MISHAP, Mishap, describe, is_notice
 from mesh.testing.people.station import Chip, Station, Tear
 from mesh.testing.people.truth import euros
 from mesh.testing.people.venue import Venue
-from reader.orders.intent import new_basket
 from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.commands import NewOrder
@@ -53,11 +51,10 @@ class Cashiers:
         answer: events.Served | events.NotServed | None = None,
     ) -> Screen:
         """Run an order, and return its last screen. `answer` is whether staff keep a cancelled top-up's money."""
-        if (station, chip) in self._torn:
-            self.look(station, chip)
-        basket = new_basket(order.operation, order.amount_minor, self._rng.randbytes(NONCE_BYTES), 0, card=order.card)
-        station.enter(events.Arm(replace(basket, corrects=order.corrects)))
-        notes = [f"{'void' if order.corrects else order.operation.name.lower()} {euros(order.amount_minor)}"]
+        self.return_to(station, chip)
+        station.enter(events.Arm(order.to_basket(self._rng.randbytes(NONCE_BYTES), 0)))
+        name = "void" if order.corrects else "ticket" if order.credit else order.operation.name.lower()
+        notes = [f"{name} {euros(order.amount_minor)}"]
         if by_card:
             notes.append(self._use_terminal(station))
         screen = self._tap(station, chip, mishap.tear)
@@ -80,6 +77,11 @@ class Cashiers:
             notes.append(self._use_terminal(station))
         self._finish(station, chip, ", ".join([*notes, describe(screen)]))
         return screen
+
+    def return_to(self, station: Station, chip: Chip) -> None:
+        """Present a wristband if it left a torn tap at this reader."""
+        if (station, chip) in self._torn:
+            self.look(station, chip)
 
     def look(self, station: Station, chip: Chip) -> None:
         self._torn.discard((station, chip))
@@ -127,7 +129,10 @@ class Cashiers:
             paid = change = intent.amount_minor * (1 if intent.operation is Operation.TOP_UP else -1)
             if intent.operation is Operation.REISSUE:
                 paid, change = 0, intent.amount_minor - self.balance(chip)
-            writes.append(Write(station.name, change, paid, earlier_attempt=self._abandoned.get(intent.written)))
+            is_sale, attempt = intent.operation is Operation.SALE, self._abandoned.get(intent.written)
+            purpose = Purpose.GOODS if is_sale else Purpose.TICKET if intent.credit else Purpose.MONEY
+            begun = self._venue.knowledge.add(station.name)
+            writes.append(Write(station.name, purpose, begun, change, paid, earlier_attempt=attempt))
             self._open[intent.tap_id] = writes[-1]
         if isinstance(question := screens[-1], Amber) and question.notice is TapNotice.ASK_SERVED:
             is_written = question.tap_id in self._open

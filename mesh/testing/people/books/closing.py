@@ -77,14 +77,23 @@ class Closing:
         return backup
 
     def _claim_and_pay(self, chip: Chip) -> None:
-        office, run_id = self._venue.office, self._rng.randbytes(16)
+        run_id = self._rng.randbytes(16)
+        self._claim(chip)
+        self._pay(run_id)
+
+    def _claim(self, chip: Chip) -> None:
+        office = self._venue.office
         payee = Payee(chip.name, german_iban(len(self._claims)))
         self._bank.holders[payee.account] = chip.name
         claim = Claim(self._rng.randbytes(16), wristband_id_of(chip.memory), office.process.wall_ms(), payee)
         self._claims.append(StoredClaim(claim))
+        self._story.append(f"{chip.name} claims")
+
+    def _pay(self, run_id: bytes) -> None:
+        office = self._venue.office
         desk, plan = Desk(office.name, office, self._venue), plan_run(office.as_holdings(), self._claims)
         amounts, held = [one.payable.amount_minor for one in plan.payments], [one.reasons for one in plan.held]
-        self._story.append(f"{chip.name} claims. Office signs {amounts}, and holds back {held}")
+        self._story.append(f"Office signs {amounts}, and holds back {held}")
         sign_runs(desk, plan, COMMITMENTS, [run_id for _ in plan.runs])
         try:
             if plan.payments:
@@ -135,6 +144,9 @@ class Closing:
             overdrawn += (-balance).positive_part()
             if received not in balance.positive_part():
                 yield Violation(BooksAssertion.GUEST_PAID, f"{chip.name} has {balance}, and received {euros(received)}")
+        yield from self._check_ledger(overdrawn)
+
+    def _check_ledger(self, overdrawn: Bounds) -> Iterator[Violation]:
         self._venue.sync()
         summary = closing_summary(self._venue.ledger)
         for name in ("owed_minor", "suspense_minor", "difference_minor", "pending_minor", "has_unattributed"):

@@ -69,8 +69,9 @@ class Festival:
     def void_top_up(self, step: Step) -> None:
         till = self._till(step)
         if (last := find_last_top_up(till.own_entries())) and (top_up := last.top_up).amount_minor:
-            order = NewOrder(Operation.PAYOUT, top_up.amount_minor, card=top_up.record.card, corrects=top_up)
-            self.cashiers.order(till, self._chip(order.card), order, step.mishap)
+            card, credit = top_up.record.card, top_up.payment.credit_part
+            order = NewOrder(Operation.PAYOUT, top_up.amount_minor, card=card, corrects=top_up, credit=credit)
+            self.cashiers.order(till, self._chip(card), order, step.mishap)
 
     def buy(self, step: Step) -> None:
         """A bar may decline only a balance that it cannot confirm, after a revocation or a returned top-up."""

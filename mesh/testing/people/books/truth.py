@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from itertools import groupby
 from typing import TypeAlias
 
@@ -27,11 +27,20 @@ class BooksAssertion(IntEnum):
         return self.name.lower().replace("_", "-")
 
 
+class Purpose(Enum):
+    GOODS = auto()
+    MONEY = auto()
+    TICKET = auto()
+
+
 @dataclass(slots=True, eq=False)
 class Write:
     """A complete write to a wristband. Amounts are in cents, and positive in the guest's favour."""
 
     device: str
+    purpose: Purpose
+    begun: int
+    """The moment of the write."""
     change: int
     paid: int = 0
     """What changed hands for it, once it has ended. Nothing does for a cancelled tap or a balance sync."""
