@@ -12,10 +12,10 @@ from history_audit import Decision, History, Reimbursement, name, seq
 from signed_logs import Entry, Log, Tap, parse, require
 
 MANAGER_ADJUSTMENT = 54
-MISSING_TAPS, UNTRUSTED_TAP, PAID_BY_HAND, EXPIRY, CORRECTION, OWN_PURCHASES = range(6)
+MISSING_TAPS, UNTRUSTED_TAP, PAID_BY_HAND, EXPIRY, CORRECTION, OWN_PURCHASES, DUPLICATE_CREDIT = range(7)
 SIGNED, COUNTER = range(1 - 2**31, 2**31), range(2**32)
 BODIES = [
-    (range(6), 16, range(1, 2**32), {0, 8}, (SIGNED,) * 4, {bytes, type(None)}, str, range(1, 1001), gap, str)
+    (range(7), 16, range(1, 2**32), {0, 8}, (SIGNED,) * 4, {bytes, type(None)}, str, range(1, 1001), gap, str)
     for gap in ((), (COUNTER, COUNTER, [16]))
 ]
 
@@ -51,7 +51,8 @@ def parse_adjustment(entry: Entry, log: Log) -> Adjustment:
     require((trader + note).isprintable() and len(note) <= 200)
     require(bool(gap) == (reason == MISSING_TAPS) and gap[:2] == sorted(gap[:2]))
     require(bool(wristband) or (reason == CORRECTION and balance == 0))
-    require(sales == top_ups == 0 or reason in (MISSING_TAPS, CORRECTION))
+    require(sales == top_ups == 0 or reason in (MISSING_TAPS, CORRECTION, DUPLICATE_CREDIT))
+    require(reason != DUPLICATE_CREDIT or (sales == 0 and serial is None and top_ups <= balance <= 0))
     require(due == 0 or (reason == CORRECTION and bool(trader)))
     serial = None if serial is None else int.from_bytes(serial)
     return Adjustment(reason, subject, number, wristband, balance, sales, top_ups, due, serial, trader, night, gap)

@@ -10,7 +10,8 @@ older version of the money rules. Amounts are in the currency's minor unit.
 
 The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md, cases.md and settlement.md. Start
 reading at `audit`. `signed_logs.py` verifies the entries. `history_audit.py` implements disputes.md,
-`payout_audit.py` payouts.md, `adjustment_audit.py` adjustments.md, and `sales_audit.py` sales.md.
+`payout_audit.py` payouts.md, `adjustment_audit.py` adjustments.md, `sales_audit.py` sales.md, and
+`ticket_audit.py` tickets.md.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ import adjustment_audit
 import history_audit
 import payout_audit
 import sales_audit
+import ticket_audit
 from history_audit import Decision, History, Reimbursement, TopUpCredit
 from signed_logs import (
     AMOUNT,
@@ -44,6 +46,7 @@ from signed_logs import (
     REISSUE,
     SALE,
     SEQ,
+    TELEMETRY,
     VOID,
     Device,
     Entry,
@@ -60,6 +63,7 @@ from signed_logs import (
     require,
     select_entries,
 )
+from ticket_audit import TICKET_ACK, TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT
 
 CATALOGUE, TAP, ABORT, REIMBURSEMENT = 9, 16, 17, 21
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
@@ -77,7 +81,10 @@ LINE = (range(4), SEQ, SIGNED, SIGNED, AMOUNT, SEQ, {range(10001), NULL}, SIGNED
 ORDER = ({0, 32}, SEQ, SEQ, int, [LINE])
 SALE_BODY = (range(1, 2), range(1, 2**32), 16, ORDER, [(range(5), SIGNED, bytes)], {0, 16}, SEQ)
 TILL_BODY = (range(1, 2), range(5), SEQ, AMOUNT, str, [int])
-SUPPLEMENT_FIELDS = (SEQ, range(1, 3), bytes, SIGNED, range(2**53 + 1))
+SUPPLEMENT_FIELDS = {
+    SUPPLEMENT: (SEQ, range(1, 3), bytes, SIGNED, range(2**53 + 1)),
+    TICKET_SUPPLEMENT: (SEQ, range(5, 6), ticket_audit.ROW_BYTES, SIGNED, range(2**53 + 1)),
+}
 ADJUSTMENT_BODY = ({0, 16}, AMOUNT, SEQ)
 
 
@@ -112,6 +119,9 @@ class Ledger:
     """By wristband, the till's key id, and the amount of one top-up."""
     adjustments: dict[bytes, list[adjustment_audit.Adjustment]] = field(default_factory=dict)
     """Those in effect, by wristband. They are in `accounts` and `balances`, but not in `by_device` or `registers`."""
+    tickets: dict[bytes, ticket_audit.Ticket] = field(default_factory=dict)
+    up_to_date_tills: set[Device] = field(default_factory=set)
+    """The tills that have acknowledged every list of ticket credit."""
 
 
 def parse_abort(entry: Entry, _: Log) -> Any:
@@ -218,6 +228,10 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         apply_payouts(ledger, logs, trusted)
     else:
         apply_reimbursements(ledger, claims)
+    if rules >= 5:
+        aborted = {tap_id for (_, tap_id), entries in aborts.by_tap.items() if entries}
+        accounts = ticket_audit.Accounts(group_taps(valid_taps), taps_of, ledger.adjustments, trusted, aborted)
+        read_tickets(ledger, logs, revoked, accounts)
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}
     ledger.forks = ledger.double_spends | ledger.forks
     for wristband, balance in ledger.balances.items():
@@ -338,6 +352,21 @@ def apply_payouts(ledger: Ledger, logs: dict[bytes, Log], trusted: set[bytes]) -
         if payout.debit:
             ledger.balances[payout.wristband] -= payout.debit
             ledger.accounts[payout.account] -= payout.debit
+
+
+def read_tickets(ledger: Ledger, logs: dict[bytes, Log], revoked: set[int], accounts: ticket_audit.Accounts) -> None:
+    """Find what became of the ticket credit (rules 5). Its taps and charges are already posted."""
+    lists = {
+        entry.id[:8]: listed
+        for (entry, log), listed in parse_valid(ticket_audit.parse_list, select_entries(logs, CONTROL, TICKET_LIST))
+        if log.device.serial not in revoked or entry.id in accounts.trusted_entries
+    }
+    loads = (load for _, load in parse_valid(ticket_audit.parse_load, select_entries(logs, MONEY, TICKET_LOAD)))
+    ledger.tickets = ticket_audit.find_tickets(lists.values(), loads, accounts)
+    acknowledged = defaultdict[Device, set[bytes]](set)
+    for (_, log), list_ids in parse_valid(ticket_audit.parse_ack, select_entries(logs, TELEMETRY, TICKET_ACK)):
+        acknowledged[log.device] |= list_ids
+    ledger.up_to_date_tills = {till for till, list_ids in acknowledged.items() if list_ids >= lists.keys()}
 
 
 def find_uncorroborated(valid_taps: list[Tap], revoked: set[int]) -> set[bytes]:
@@ -465,7 +494,7 @@ def read_registers(logs: dict[bytes, Log], admitted: set[bytes]) -> dict[Device,
     events = defaultdict[Device, list[sales_audit.Event]](list)
     for log in oldest_first(logs):
         if log.lane == MONEY and {"reader", "till"} & log.device.roles:
-            supplements = [(entry,) for entry in log.entries if entry.kind == SUPPLEMENT]
+            supplements = [(entry,) for entry in log.entries if entry.kind in SUPPLEMENT_FIELDS]
             adjustments = parse_valid(parse_adjustment, [(entry,) for entry in log.entries if entry.kind == ADJUSTMENT])
             corrections = {entry.id for (entry,), top_up in adjustments if top_up}
             before = {
@@ -493,7 +522,7 @@ def parse_names(price_list: Entry, _: Log) -> dict[int, str]:
 
 def parse_supplement(entry: Entry) -> sales_audit.Supplement:
     fields = parse(entry.body, list)[:5]
-    require(matches(fields, SUPPLEMENT_FIELDS))
+    require(matches(fields, SUPPLEMENT_FIELDS[entry.kind]))
     cashier, method, _, rounding, excess = fields
     return sales_audit.Supplement(cashier, method, rounding, excess)
 
@@ -588,6 +617,8 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
             for wristband, own in sorted(ledger.adjustments.items())
             for one in own
         ],
+        "tickets": ticket_audit.sum_totals(ledger.tickets)
+        | {"up_to_date_tills": sorted(till.name for till in ledger.up_to_date_tills)},
         "balances": {wristband.hex(): balance for wristband, balance in sorted(ledger.balances.items())},
     }
     print(json.dumps(report, indent=2))

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-METHODS = ("wristband", "card", "cash", "voucher", "given")
-METHOD_ACCOUNTS = dict(zip(METHODS, ("wristbands", "cards", "drawer", "vouchers", "given"), strict=True))
+METHODS = ("wristband", "card", "cash", "voucher", "given", "ticket")
+METHOD_ACCOUNTS = dict(zip(METHODS, ("wristbands", "cards", "drawer", "vouchers", "given", "tickets"), strict=True))
 LINE_ACCOUNTS = ("goods", "deposits_charged", "deposits_returned", "tips")
 ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
 SIGN_IN, FLOAT, PUT_IN, TAKE_OUT, COUNT = range(5)
@@ -229,7 +229,7 @@ class Register:
 
     def paid_with(self) -> dict[str, int]:
         """Return the sum of the receipts by payment method, under the names of the `paid_with` key."""
-        names = dict(zip(METHODS, ("wristbands", "cards", "cash", "vouchers", "gifts"), strict=True))
+        names = dict(zip(METHODS, ("wristbands", "cards", "cash", "vouchers", "gifts", "tickets"), strict=True))
         return {names[method]: totals["gross"] for method, totals in self.lines_by(lambda line: line.method).items()}
 
     def report(self) -> dict[str, Any]:

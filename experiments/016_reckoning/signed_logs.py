@@ -17,7 +17,7 @@ from nacl.signing import VerifyKey
 
 BINDING = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
 GENESIS, FORK_PROOF, REVOCATION = 0, 1, 2
-CONTROL, MONEY = 0, 1
+CONTROL, MONEY, TELEMETRY = range(3)
 ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
 
 # Schemas of CBOR values. A range matches an integer in it, a number matches a byte string of that length, and a slice

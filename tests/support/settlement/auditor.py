@@ -22,6 +22,7 @@ from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.revocation import parse_revocation
 from mesh.entries.wristband_record import key_id
+from mesh.office.tickets.books import TicketBooks
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.account import Basis
 from tests.support.factory import LogWriter
@@ -101,6 +102,8 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
     cash = Counter[str]()
     for (account, device, _), amount in books.by_device.items():
         cash[str(device.serial)] += amount if account == "top_up_cash" else 0
+    for device, register in books.registers.items():
+        cash[str(device.serial)] -= register.report()["accounts"]["tickets"]
     assert cash == Counter({till["serial"]: till["box_minor"] for till in report["cash"]})
     sold = Counter[str]()
     for (account, device, _), amount in books.by_device.items():
@@ -138,3 +141,13 @@ def assert_matches_views(books: Any, views: DeviceViews) -> None:
     assert {fork for fork, basis in forks.items() if basis is Basis.TAPS} == books.forks.keys()
     assert forks.keys() - books.forks.keys() <= books.claimed
     assert {(one.card, one.consumed) for one in views.cards.all_conflicts()} == forks.keys()
+
+
+def assert_matches_ticket_books(books: Any, office: TicketBooks) -> None:
+    totals = AUDITOR.ticket_audit.sum_totals(books.tickets)
+    for key in ("imported", "loaded", "withdrawn", "never_loaded", "unlisted"):
+        assert totals[key] == getattr(office, f"{key}_minor"), key
+    assert totals["duplicates"] == office.duplicate_minor
+    assert totals["duplicates"] - totals["charged"] == sum(one.duplicate.open_minor for one in office.double_loads)
+    if office.tickets:
+        assert {till.name for till in books.up_to_date_tills} == {*office.loading_tills} - {*office.outdated_tills}
