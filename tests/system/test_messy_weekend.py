@@ -9,8 +9,11 @@ from functools import partial
 import pytest
 import trio
 
+from mesh.office.tickets.books import read_books
+from mesh.office.tickets.orders import ShopOrders
 from mesh.shell.service.night import open_holdings
 from mesh.views.wristbands.number import find_wristband
+from tests.support import ticket_shop
 from tests.support.couriers.site import Phone, Place
 from tests.support.night.commands import night
 from tests.support.office import running_office
@@ -38,6 +41,9 @@ ACCOUNTS = {
     "eve": "BE68539007547034",
 }
 SMALL_CHIPS = {"ann", "deb"}
+CREDIT = {"OFFLN": 25_00, "TWICE": 15_00, "CANCL": 40_00, "UNUSD": 10_00}
+"""What was bought in the ticket shop, by order."""
+SPENT_DUPLICATE = 4_00
 SERVE_PHONES = f"--phones={HOST}:0"
 
 
@@ -75,6 +81,7 @@ class Weekend:
         self.readers = [self.till, *self.traders.values()]
         for name in self.traders:
             run_ok(TAPMESH, "traders", "assign", name, name, "--venue", self.office, "--no-mdns")
+        run_ok(TAPMESH, "tickets", "import", *self.shop_list(), "--venue", self.office, "--no-mdns")
         load_bootstrap_bundle(self.office, self.gate, *(reader.directory for reader in self.readers))
         self.start_laptop()
 
@@ -116,6 +123,22 @@ class Weekend:
         self.numbers[guest] = self.tap(till, f"topup {euros(cents)}", guest)
         self.take_cash(till, guest, cents)
 
+    def shop_list(self, cancelled=()):
+        """Export the shop's orders, and return the arguments that import them."""
+        orders = (
+            ticket_shop.order(name, euros(cents), status="canceled" if name in cancelled else "paid")
+            for name, cents in CREDIT.items()
+        )
+        (self.directory / "orders.csv").write_bytes(ticket_shop.export(*orders))
+        return self.directory / "orders.csv", "--product", ticket_shop.CREDIT, "--yes"
+
+    def load_ticket(self, till, guest, order):
+        self.numbers[guest] = self.tap(till, f"ticket {ticket_shop.code_of(order)}", guest)
+        self.guests[guest] += CREDIT[order]
+
+    def ticket_books(self):
+        return json.loads(run_ok(TAPMESH, "tickets", "show", "--venue", self.office, "--json"))
+
     def sell(self, bar, guest, cents):
         self.tap(bar, f"sale {euros(cents)}", guest)
         self.guests[guest] -= cents
@@ -140,14 +163,40 @@ class Weekend:
         return json.loads(run_ok(TAPMESH, "settlement", "summary", "--dir", self.ledger, "--json"))
 
 
+def use_tickets(event):
+    """The booth loads two tickets offline, one of which the till has loaded. Then a third is cancelled."""
+    till, booth = event.till, event.booth
+    event.load_ticket(till, "eve", "TWICE")
+    event.load_ticket(booth, "ann", "OFFLN")
+    event.load_ticket(booth, "friend", "TWICE")
+    event.paid_in += CREDIT["TWICE"] + CREDIT["OFFLN"]
+    event.sell(booth, "friend", SPENT_DUPLICATE)
+
+    event.at_office("tickets", "import", *event.shop_list(cancelled={"CANCL"}))
+    (cancelled,) = event.ticket_books()["cancelled"]
+    assert not cancelled["is_safe"] and "Booth" in cancelled["obstacle"]
+    stop(booth.program)
+    booth.start("--zone=north", peer_option(event.laptop))
+    eventually(lambda: have_tills_every_list(event.gate))
+    for order, reason in (("CANCL", "cancelled in the ticket shop"), ("TWICE", "credit is used")):
+        assert reason in str(booth.request(f"ticket {ticket_shop.code_of(order)}"))
+
+
+def have_tills_every_list(directory):
+    with open_holdings(directory) as holdings:
+        return not read_books(holdings, ShopOrders()).outdated_tills
+
+
 def first_night(event):
-    """A clone, a wristband that is replaced before its purchase has arrived, and a torn top-up."""
+    """Ticket credit, a clone, a wristband that is replaced before its purchase has arrived, and a torn top-up."""
     till, field = event.till, event.field
-    for reader in (till, event.booth, event.cart):
+    for reader in (till, event.cart):
         reader.start("--zone=north", peer_option(event.laptop))
+    event.booth.start("--zone=north")
     field.start("--zone=field", SERVE_PHONES)
     for guest in ACCOUNTS:
         event.top_up(till, guest, 50_00)
+    use_tickets(event)
 
     clone(event.directory / "cem", event.directory / "thief")
     event.sell(till, "cem", 6_00)
@@ -206,6 +255,7 @@ def second_night(event):
     assert "Signed 2 adjustments" in event.at_office("night", "write-off", "Booth")
     event.at_office("cases", "resolve", event.numbers["cem"], "credit", "--keep", "Till")
     event.at_office("cases", "resolve", event.numbers["lost"], "charge")
+    assert f"gives back EUR {euros(event.guests.pop('friend'))}" in event.at_office("tickets", "charge", "--yes")
     event.at_office("night", "end-event")
     eventually(partial(event.is_complete, 2))
     for reader in (till, field):
@@ -235,6 +285,23 @@ def check_figures(event, balances):
             )
 
 
+def check_ticket_books(event, audited):
+    """The office and the audit have the shop's figures. The booth confirmed the cancellation before it died."""
+    books = event.ticket_books()
+    expected = {
+        "imported": sum(CREDIT.values()),
+        "loaded": CREDIT["OFFLN"] + CREDIT["TWICE"],
+        "withdrawn": CREDIT["CANCL"],
+        "never_loaded": CREDIT["UNUSD"],
+        "unlisted": 0,
+    }
+    assert {key: books[f"{key}_minor"] for key in expected} == expected
+    assert (books["duplicate_minor"], books["open_minor"], books["lost_minor"]) == (CREDIT["TWICE"], 0, SPENT_DUPLICATE)
+    assert [(one["order"], one["is_safe"]) for one in books["cancelled"]] == [("CANCL", True)]
+    duplicates = {"duplicates": CREDIT["TWICE"], "charged": CREDIT["TWICE"]}
+    assert audited == expected | duplicates | {"interrupted": 0, "up_to_date_tills": ["Booth", "Till"]}
+
+
 def is_settled_anew(event):
     """A restored ledger ends its old epoch, and the nights are incomplete until it has acknowledged them again."""
     with open_holdings(event.gate) as holdings:
@@ -259,7 +326,7 @@ def test_books_close_after_a_messy_weekend(tmp_path, stack):
     event, backup = Weekend(tmp_path, stack), tmp_path / "backup.tar.gz"
     first_night(event)
     second_night(event)
-    stolen = -event.guests.pop("thief")
+    lost = SPENT_DUPLICATE - event.guests.pop("thief")
     check_figures(event, event.guests)
 
     event.claim("ann", "bob")
@@ -280,7 +347,9 @@ def test_books_close_after_a_messy_weekend(tmp_path, stack):
         name: (event.bars[bar], False) for name, bar in event.traders.items()
     }
     summary, audited = event.summary(), audit(event)
-    assert (summary["paid_in_minor"], summary["lost_minor"], summary["difference_minor"]) == (event.paid_in, stolen, 0)
-    assert ledger_report(event.ledger)["accounts"]["suspense"] == audited["accounts"].get("suspense", 0) == 0
+    assert (summary["paid_in_minor"], summary["lost_minor"], summary["difference_minor"]) == (event.paid_in, lost, 0)
+    accounts = ledger_report(event.ledger)["accounts"]
+    assert Counter(accounts) == Counter(audited["accounts"]) and accounts["suspense"] == 0
+    check_ticket_books(event, audited["tickets"])
     assert not any(audited["balances"].values())
     check_figures(event, dict.fromkeys(ACCOUNTS, 0))
