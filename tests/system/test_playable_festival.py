@@ -3,6 +3,7 @@
 import base64
 import json
 import random
+import re
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
@@ -229,6 +230,46 @@ def test_keyboard_alone_tops_up_and_starts_again(browser, served):
     visitor.pay("Main Bar", ("Cola", "Pay"), "Blue")
     visitor.sees("#sales", "EUR 4.00")
     visitor.sees(".wristband", "11.00")
+
+
+def test_ticket_is_loaded_once_and_brings_no_cash(browser, served):
+    server, address = served
+    visitor = Visitor(browser, address)
+    till = visitor.screen("Till")
+    visitor.sees("#ticket", "25.00")
+    visitor.press("scan")
+    till.reads("Paid with the ticket: take no cash.")
+    assert visitor.present("pull", "Blue", "Till") == "Unfinished"
+    visitor.switch("power Till", False)
+    visitor.sees("#ticket[aria-disabled=true]")
+    visitor.switch("power Till", True)
+    assert visitor.present("tap", "Blue", "Till") == "Approved"
+    visitor.sees(".wristband data", "25.00")
+    visitor.sees("[aria-label='Top-up, done']")
+
+    number = visitor.page.run("document.querySelector('.wristband small').textContent").partition(" · ")[0]
+    visitor.click("scan")
+    till.reads("This ticket's credit is used.")
+    assert re.search(rf"EUR 25\.00 was loaded at Till, [\d-]+ \d\d:\d\d, onto wristband {number}\.", till.text("body"))
+    assert visitor.present("tap", "Pink", "Till") == ""
+    visitor.order("Till", "2", "0", "Top up")
+    assert visitor.present("tap", "Pink", "Till") == "Approved"
+    visitor.order("Main Bar", "Cola", "Pay")
+    assert visitor.present("tap", "Blue", "Main Bar") == "Approved"
+    visitor.sees("#sales", "EUR 4.00")
+    visitor.click("resend")
+    visitor.sees("#resent.unchanged")
+    visitor.sees("[data-node='Phone']", "has 3")
+
+    ledger = read_ledger(server.festival.programs.site)
+    (drawer,) = (one for one in ledger["cash"] if one["device"] == "Till")
+    assert (drawer["box_minor"], drawer["ticket_top_ups_minor"]) == (2000, 2500)
+    assert sorted(one["left_minor"] for one in ledger["left"]) == [2000, 2100]
+
+    visitor.page.resize(390, 700)
+    visitor.finger("scan")
+    till.reads("This ticket's credit is used.")
+    assert visitor.is_uncovered("iframe[title=Till]") and visitor.page.errors() == []
 
 
 def fetch(address, path="/", body=None, **headers):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 
 from mesh.demo.festival.festival import Festival
-from mesh.demo.festival.site import NETWORKS, OFFICE, REGISTERS, ZONES, directory_of
+from mesh.demo.festival.site import NETWORKS, OFFICE, REGISTERS, TILL, ZONES, directory_of
 from mesh.demo.festival.tray import NotPossible
 from mesh.demo.processes import run
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
@@ -19,6 +19,8 @@ async def execute(festival: Festival, command: object) -> None:
             await tray.tap(tray.wristbands[name], festival.counters[register], pull_away=how == "pull")
         case ["clone", str(name)] if name in tray.wristbands:
             await tray.clone(tray.wristbands[name])
+        case ["scan"]:
+            await tray.scan_ticket(festival.counters[TILL])
         case ["add"]:
             tray.add()
         case ["attend", str(register)] if register in REGISTERS:

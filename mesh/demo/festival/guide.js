@@ -3,7 +3,7 @@ import { append, control, query, setAttributes, setText } from "./dom.js";
 
 const FINISHED = {
   text: "Done: the clone was caught offline, and each sale was posted once.",
-  lesson: "Now try to lose money: pull a wristband away, cut the power, or let the crowd in.",
+  lesson: "Now try to lose money: pull a wristband away, cut the power, reuse the ticket, or let the crowd in.",
 };
 
 let chosen = ""; // The step that the visitor has picked out of order.

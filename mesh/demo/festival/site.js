@@ -1,4 +1,4 @@
-// The registers and the tray of wristbands.
+// The registers and the tray, with its wristbands and ticket.
 import { send } from "./api.js";
 import { control, fromTemplate, isOn, onPress, query, setAttributes, setBusy, setSwitch, setText } from "./dom.js";
 
@@ -11,6 +11,7 @@ const SCREEN_TEXTS = { on: "", off: "has no power", starting: "is starting…" }
 const registers = new Map(Object.keys(ZONES).map((name) => [name, addRegister(name)]));
 let suggested = "";
 let asksToClone = false;
+let isScanning = false;
 let hasChosen = false; // True while the visitor holds a wristband of their own choice that they have not used yet.
 
 const selectedName = () => query("#wristbands :checked")?.value;
@@ -26,6 +27,15 @@ async function useWristband(command, ...rest) {
   setAttributes(row, { "aria-busy": false });
 }
 
+async function scanTicket() {
+  isScanning = true;
+  setBusy(control("scan"), true);
+  control("screen Till").scrollIntoView({ block: "center" }); // In a narrow window, it is far above the tray.
+  await send("scan");
+  isScanning = false;
+}
+
+onPress(control("scan"), scanTicket);
 onPress(control("clone"), () => useWristband("clone"));
 onPress(control("add"), () => send("add"));
 query("#wristbands").addEventListener("click", () => {
@@ -62,6 +72,8 @@ export function drawSite(state, hint) {
   setText(control("clone"), `Clone ${selected.name}`);
   const isInUse = selected.is_in_use || isPending(query(".wristband:has(:checked)"));
   setBusy(control("clone"), isInUse);
+  setText(query("#ticket small"), `Includes ${state.ticket_credit} of credit`);
+  setBusy(control("scan"), isScanning || state.registers.Till.power !== "on");
   for (const [name, register] of registers) {
     const { power, presented } = state.registers[name];
     setAttributes(register, { "data-power": power, "data-colour": colourOf(selected.name) });

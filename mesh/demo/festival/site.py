@@ -1,4 +1,4 @@
-"""The festival's devices, network and price list, and the creation of its event."""
+"""The festival's devices, network, price list and tickets, and the creation of its event."""
 
 from __future__ import annotations
 
@@ -13,9 +13,11 @@ from mesh.core.kinds import Role
 from mesh.demo.event import CURRENCY, NORTH, PER_TAP_CAP, SOUTH, enrol_devices, load_devices
 from mesh.office.list_import import import_delivery, import_prices
 from mesh.office.settings import SettingsChange, change_settings, new_event_fields
+from mesh.office.tickets.importing import import_credit
+from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.traders.actions import assign
 from mesh.office.traders.office import at_office
-from mesh.office.venue import create_venue
+from mesh.office.venue import create_venue, read_config
 
 TILL: Final = "Till"
 MAIN_BAR: Final = "Main Bar"
@@ -72,6 +74,16 @@ PRODUCTS: Final = (
 """Four for each bar, which fit on one page of a small screen."""
 
 
+class Ticket(NamedTuple):
+    code: str
+    credit: str
+
+
+VISITOR_TICKET: Final = Ticket("RIVER-7K4M-Q2XD", "25.00")
+TICKETS: Final = (VISITOR_TICKET, Ticket("RIVER-3H9P-W6TB", "40.00"), Ticket("RIVER-8C5N-F4RJ", "60.00"))
+"""The ticket shop's list. The other guests never arrive, so the office shows their credit as not loaded."""
+
+
 def directory_of(site: Path, name: str) -> Path:
     return site / name.lower().replace(" ", "-")
 
@@ -97,3 +109,5 @@ def _publish_lists(venue: Path) -> None:
     import_prices(venue, encode_csv([("product", "price", "vat", "bars"), *prices]), ignore, ignore)
     stock = [(one.bar, one.name, one.stock) for one in PRODUCTS]
     import_delivery(venue, encode_csv([("bar", "product", "number"), *stock]), ignore, ignore, again=False)
+    shop = read_shop_list(encode_csv([("ticket code", "credit"), *TICKETS]), read_config(venue).card_id_key)
+    import_credit(venue, shop, (), ignore, withdraw_absent=False)

@@ -1,4 +1,4 @@
-"""The visitor's wristbands, and what they have done."""
+"""The visitor's wristbands and ticket, and what they have done."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from mesh.demo.festival.counters import Counter, Wristband
+from mesh.demo.festival.site import VISITOR_TICKET
 from mesh.demo.processes import run
 from mesh.errors import LocalError
 
@@ -74,14 +75,18 @@ class Tray:
         return copy
 
     async def tap(self, wristband: Wristband, counter: Counter, *, pull_away: bool = False) -> None:
-        if not counter.has_power:
-            raise NotPossible(f"{counter.name} has no power.")
-        counter.attend()
+        _approach(counter)
         with self._using(wristband):
             async with counter.turn:
                 await counter.tap(wristband, pull_away=pull_away)
         if (verdict := wristband.verdict) is not None and verdict.event in {"green", "red"}:
             self.outcomes.add(verdict.fields["operation" if verdict.event == "green" else "reason"])
+
+    async def scan_ticket(self, counter: Counter) -> None:
+        """Enter the ticket's code, as a scanner would. The register's screen shows the response."""
+        _approach(counter)
+        async with counter.turn:
+            await counter.type(f"ticket {VISITOR_TICKET.code}")
 
     @contextmanager
     def _using(self, wristband: Wristband) -> Iterator[None]:
@@ -92,3 +97,9 @@ class Tray:
             yield
         finally:
             self.in_use.remove(wristband.name)
+
+
+def _approach(counter: Counter) -> None:
+    if not counter.has_power:
+        raise NotPossible(f"{counter.name} has no power.")
+    counter.attend()

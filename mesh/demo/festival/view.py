@@ -9,7 +9,7 @@ from mesh.demo.event import format_money
 from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Case, Festival, Resend
 from mesh.demo.festival.guide import STEPS
-from mesh.demo.festival.site import COURIER, LEDGER, LINKS, ZONES
+from mesh.demo.festival.site import COURIER, LEDGER, LINKS, VISITOR_TICKET, ZONES
 from mesh.views.wristbands.number import wristband_number
 
 _LATEST_PAYMENTS: Final = 8
@@ -43,6 +43,7 @@ class View:
                 for name, counter in festival.counters.items()
             },
             "wristbands": [self._wristband(one) for one in festival.tray.wristbands.values()],
+            "ticket_credit": VISITOR_TICKET.credit,
             "has_crowd": festival.crowd.is_present,
             "cut": sorted(festival.network.cut),
             "courier_at": festival.network.courier_at,

@@ -92,6 +92,20 @@ class Visitor:
         self.sees(row)
         return self.page.run(f"document.querySelector({row!r}).textContent").partition(" · ")[2]
 
+    def finger(self, control):
+        """Scroll to a control, and use it by touch instead of with the mouse."""
+        selector = f'[data-control="{control}"]:not([aria-disabled=true])'
+        self.sees(selector)
+        self.page.run(f"document.querySelector({selector!r}).scrollIntoView({{block: 'center'}})")
+        box = self.page.run(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
+        Page.touch_at(self.page, box["x"] + box["width"] / 2, box["y"] + box["height"] / 2)
+
+    def is_uncovered(self, selector):
+        """Return True if the middle of an element is in the window, with nothing on top of it."""
+        return self.page.run(f"""((one, box = one.getBoundingClientRect()) =>
+          one.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2))
+        )(document.querySelector({selector!r}))""")
+
     def links(self):
         """Return the addresses of the office, the dashboard and the guest page."""
         return self.page.run("[...document.querySelectorAll('nav a')].map((link) => link.href)")
