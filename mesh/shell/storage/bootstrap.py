@@ -23,6 +23,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, BadSignature
 from mesh.core.kinds import Lane
+from mesh.device.chunks import split_to_limits
 from mesh.errors import PeerError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENROLMENT_BYTES_MAX
 from mesh.replication.frontier import Branch, Segment
@@ -184,9 +185,7 @@ def _store_batch(store: BatchStore, genesis: chain.Genesis, new: chain.EntryBatc
     if new.entries and new.first_seq == 0:
         store.add_log(new.log_id, genesis.entry)
         store.add_branch(new.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-    for start in range(0, len(new.entries), BATCH_ENTRIES_MAX):
-        stop = start + BATCH_ENTRIES_MAX
-        chunk = chain.EntryBatch(new.log_id, new.entries[start:stop], new.fields[start:stop], new.ids[start:stop])
+    for chunk in split_to_limits(new):
         store.append_batch(chunk, 0, verified=True)
 
 

@@ -1,11 +1,17 @@
 """Real devices send a phone to the zones that lack a block, and tell it which of its money is unsettled."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
+from mesh.core.currency import Currency
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Role
+from mesh.core.ticket_code import ticket_id
+from mesh.office.manager import append_entries, open_manager
+from mesh.office.tickets.importing import ImportPlan
+from mesh.office.tickets.orders import ShopOrders
 from mesh.shell.identity.authority import open_authority
 from tests.support.couriers.site import Office, Phone
 from tests.support.couriers.zones import BUDGET, Site, has_entry, store
@@ -106,3 +112,24 @@ async def test_only_the_money_after_the_acknowledgement_is_open(office):
         await phone.visit(near)
         assert [offer["open"] for offer in phone.downloaded] == [False], "the unsettled entry has no money"
         assert (await phone.exchange(near))["safe"] == phone.names_of(log.log_id)
+
+
+@pytest.mark.full
+async def test_block_and_revocation_overtake_the_credit_of_80_000_tickets(office):
+    await office.enrol("stolen")
+    revoked = await office.revoke("stolen")
+    amounts = {ticket_id(bytes(16), str(number)): 5000 for number in range(80_000)}
+    plan = ImportPlan(Currency("EUR", 2), 1, ShopOrders(), (), [], raised=amounts)
+    async with open_manager(office.directory) as manager:
+        await append_entries(manager, list(plan.entries()))
+        (lists,) = (log_id for log_id in manager.views.own_logs if manager.node.frontier.logs[log_id].height == 160)
+    await office.update("near")
+    async with office.running("near", "main") as near, office.running("far") as far:
+        wristband = spend_twice(log := till_log(office))
+        store(near, log)
+        phone = Phone(budget=BUDGET)
+        await phone.visit(far, near, far)
+        assert revoked in far.device.trust.revocations and far.device.cards.conflicts(wristband.card)
+        assert not has_entry(far, SimpleNamespace(log_id=lists), 1)
+        await Phone().visit(far, near, far)
+        assert all(has_entry(far, SimpleNamespace(log_id=lists), seq) for seq in range(161))
