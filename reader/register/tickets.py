@@ -8,7 +8,7 @@ from mesh.core.kinds import Operation
 from mesh.entries.ticket import CreditPart
 from mesh.messages import _, sentences
 from mesh.shell.devices.device import Device
-from mesh.views.tickets.tills import may_load
+from mesh.views.ticket_tills import may_load
 from reader.register.drawer import RegisterError
 from reader.tap.commands import NewOrder
 from reader.wristbands.ticket_credit import explain_empty, explain_interruption

@@ -155,11 +155,20 @@ def find_credit_of_replaced(state: TapState, standing_after: Callable[[Intent], 
 
 def on_wristband_replaced(state: TapState, intent: Intent, context: TapContext) -> Transition:
     """Credit the old account, from which a further reissue moves the money. Only staff know whether cash was taken."""
+    if intent.credit is not None and _is_overwritten(context.standing_after(intent)):
+        return abort(state, Aborting(intent, AbortReason.SPENT_ELSEWHERE))  # The ticket has had its credit back since.
     is_paid = intent.is_paid_by_card or any(opened.is_paid for opened in state.open_intents if opened.intent == intent)
     if intent.operation in TOP_UPS and not is_paid and intent.credit is None:
         asking = replace(state, phase=ConfirmingServed(intent, None, context.now_us))
         return notify(asking, TapNotice.ASK_SERVED, intent, _remedy(intent))
     return _commit_unconfirmed(state, intent, context)
+
+
+def _is_overwritten(standing: WristbandStanding | None) -> bool:
+    """Return True if another tap was written in the place of a record that no device has read."""
+    return (
+        standing is not None and standing.consumed_by is None and standing.sibling not in {None, standing.replaced_by}
+    )
 
 
 def _commit_unconfirmed(state: TapState, intent: Intent, context: TapContext) -> Transition:

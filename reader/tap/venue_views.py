@@ -22,9 +22,9 @@ from mesh.messages import _, join_with_word
 from mesh.views.config.document import VenueConfig
 from mesh.views.device_views import DeviceViews
 from mesh.views.register.vouchers import Redemption
+from mesh.views.ticket_tills import may_have_unseen_duplicate
 from mesh.views.tickets.credit import TicketCredit
-from mesh.views.tickets.duplicates import held_duplicates
-from mesh.views.tickets.tills import may_have_unseen_duplicate
+from mesh.views.tickets.duplicates import held_duplicates, shares_credit
 from mesh.views.wristbands.adjustments import credited_top_ups
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.replacements import held_back_minor
@@ -144,6 +144,7 @@ class VenueViews:
             may_be_forged=may_be_forged(self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,
             duplicate_minor=sum(one.open_minor for one in held_duplicates(self._views.tickets, card)),
+            shares_credit=partial(shares_credit, self._views.tickets, card),
             may_have_duplicate=partial(may_have_unseen_duplicate, self._views, card),
         )
         status = self._with_approvals(status, card, digest)

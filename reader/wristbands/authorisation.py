@@ -253,7 +253,7 @@ def _check_duplicates(tap: TapRequest, presented: PresentedWristband, terms: Ven
         return None
     free_minor = max(0, presented.usable_minor - settlement.duplicate_minor)
     if is_cash and not tap.is_top_up_void:
-        if settlement.duplicate_minor:
+        if settlement.shares_credit():
             text = _("Do not pay out. Send the guest to the office: a ticket's credit was loaded twice.")
             return TapRefusal(DeclineReason.DUPLICATE_CREDIT, text, _("Please ask at the office."), charge_status="")
         if settlement.may_have_duplicate(presented.usable_minor):

@@ -91,6 +91,8 @@ class SettlementStatus:
     """Looks up whether the office can make payout runs now, which only payouts and reissues need."""
     duplicate_minor: int = 0
     """The part of the balance that is a ticket's duplicate credit, and that no manager has charged yet."""
+    shares_credit: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
+    """Looks up whether it has either side of such a duplicate. A till that lacks this side may pay out the other."""
     may_have_duplicate: Callable[[int], bool] = field(default=lambda balance_minor: False, compare=False, repr=False)
     """Looks up whether a record's balance may include a duplicate that is unknown here, which only payouts need."""
 

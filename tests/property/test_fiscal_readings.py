@@ -21,7 +21,7 @@ from gateway.fiscal_trial.vat import VAT_EXEMPTIONS, VAT_RATES
 from gateway.fiscal_trial.wire import TrialRequest
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.limits import SALE_LINES_MAX, SALE_TENDERS_MAX
 from mesh.views.register.vat import net_amounts
@@ -54,7 +54,7 @@ def tenders(rng: random.Random, total: int) -> tuple[Tender, ...]:
         PaymentMethod.CARD: rng.choice((b"", b"5017############12 123", b"************1234 AB", "é".encode())),
         PaymentMethod.VOUCHER: rng.choice((b"", b"V 12", b"\xff\x00")),
     }
-    kinds = [rng.choice(list(PaymentMethod)) for _ in range(rng.choice((1, 2, SALE_TENDERS_MAX)))]
+    kinds = [rng.choice(sorted(PAYMENT_METHODS)) for _ in range(rng.choice((1, 2, SALE_TENDERS_MAX)))]
     parts = [total // len(kinds)] * len(kinds)
     parts[0] += total - sum(parts)
     return tuple(Tender(kind, part, references.get(kind, b"")) for kind, part in zip(kinds, parts, strict=True))

@@ -53,13 +53,11 @@ def test_withdrawal_is_refunded_during_the_event_once_every_till_has_confirmed_i
     assert story.index("refunds 3000") < story.index("cancelled in the ticket shop")
 
 
-@pytest.mark.xfail(raises=AssertionError, reason="a till pays a settled load without having heard of an earlier one")
 def test_only_one_of_two_loads_is_paid_in_cash():
     swap = Step("partition", device=B), Step("connect", device=A)
     play(*LOADED_TWICE, *swap, Step("pay_out", GUEST, A), Step("pay_out", FRIEND, B))
 
 
-@pytest.mark.xfail(raises=AssertionError, reason="a till commits a torn load whose counter another tap has written")
 def test_load_that_was_not_written_is_no_duplicate_after_a_reissue():
     torn = Step("load", GUEST, B, mishap=Mishap(Tear.BEFORE, cancels=True))
     play(torn, Step("load", GUEST, A), Step("replace_wristband", GUEST, A))

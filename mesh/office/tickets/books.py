@@ -14,9 +14,9 @@ from mesh.office.tickets.shop_list import Place
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
 from mesh.views.night.provisional import find_finality
+from mesh.views.ticket_tills import loading_tills, may_load, tills_in_service
 from mesh.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.views.tickets.duplicates import Duplicate, all_duplicates
-from mesh.views.tickets.tills import loading_tills, may_load, tills_in_service
 from mesh.views.wristbands.losses import LossReason, explain_losses
 
 

@@ -10,7 +10,7 @@ from mesh.core.text import format_count
 from mesh.office.manager import manager_holdings
 from mesh.remedies import advise, option
 from mesh.views.device_views import DeviceViews
-from mesh.views.tickets.tills import loading_tills
+from mesh.views.ticket_tills import loading_tills
 
 
 class TicketExposure(NamedTuple):

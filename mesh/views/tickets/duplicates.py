@@ -64,6 +64,12 @@ def held_duplicates(tickets: TicketsView, card: bytes) -> list[Duplicate]:
     ]
 
 
+def shares_credit(tickets: TicketsView, card: bytes) -> bool:
+    """Return True if a ticket that was loaded onto this wristband has an uncharged duplicate, here or elsewhere."""
+    repeated = (one for member in with_predecessors(tickets.cards, card) for one in tickets.repeated_tickets_of(member))
+    return any(duplicate.open_minor > 0 for ticket in repeated for duplicate in find_duplicates(tickets, ticket))
+
+
 def holders_of(cards: WristbandsView, card: bytes) -> list[bytes]:
     """Return a wristband and its replacements, oldest first."""
     return [card, *with_successors(cards, replacements(cards, card, outgoing_reissues(cards.account(card))), card)]

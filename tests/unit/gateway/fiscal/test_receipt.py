@@ -10,7 +10,7 @@ from gateway.fiscal.payments import build_payments
 from gateway.fiscal.receipt import NamedLine, NoVatCode, VatCodes, build_receipt, system_vat_codes, vat_codes
 from gateway.fiscal.settings import WristbandPayment
 from gateway.fiscal_schema import first_violation
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS
 from mesh.entries.sale import LineKind, OrderLine, Tender
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_TENDERS_MAX
 
@@ -87,7 +87,7 @@ LINES = st.builds(
     net_minor=st.none() | AMOUNTS,
 )
 REFERENCES = st.binary() | st.from_regex(rb"[*0-9]{0,21}( A1)?", fullmatch=True) | st.just(b"6" * 20)
-TENDERS = st.builds(Tender, st.sampled_from(PaymentMethod), AMOUNTS, REFERENCES)
+TENDERS = st.builds(Tender, st.sampled_from(sorted(PAYMENT_METHODS)), AMOUNTS, REFERENCES)
 
 
 @pytest.mark.full

@@ -7,14 +7,14 @@ from click.testing import CliRunner
 
 from mesh.commands.report import report
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue
 
 
-@pytest.mark.parametrize("method", PaymentMethod, ids=lambda method: method.name)
+@pytest.mark.parametrize("method", PAYMENT_METHODS, ids=lambda method: method.name)
 def test_payment_method_appears_in_the_table_and_the_csv(tmp_path, method):
     venue, label = Venue(), PAYMENT_LABELS[method].lower()
     office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)

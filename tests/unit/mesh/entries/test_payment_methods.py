@@ -16,7 +16,7 @@ EUR = Currency("EUR", 2)
 HEADING = ReportHeading("bar", str, str)
 
 
-@pytest.mark.parametrize("method", PaymentMethod)
+@pytest.mark.parametrize("method", PAYMENT_METHODS)
 def test_sale_appears_in_every_report(method: PaymentMethod) -> None:
     log = LogWriter(Venue().device("bar", Role.READER))
     order = Order(b"", 0, 0, 0, (open_amount_line(650),))

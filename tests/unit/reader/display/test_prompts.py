@@ -183,7 +183,7 @@ def test_help_lists_only_commands_that_the_register_accepts():
         return {command.split()[0] for row in rows for command in row.split(", ")}
 
     stall = Abilities(has_antenna=False, has_open_drawer=False, has_card_terminal=False, has_voucher_key=False)
-    everything, till_commands = words(Abilities(), has_more=True), {*order_choices(Abilities(TILL))}
+    everything, till_commands = words(Abilities(), has_more=True), {*order_choices(Abilities(TILL)), "ticket"}
     assert everything - words(Abilities(BAR), has_more=True) == till_commands
     assert everything - words(stall, has_more=True) == {*till_commands, "code", "part", "card", "voucher"}
     assert everything - words(Abilities(), has_more=False) == {"order", "1", "same", "sign", "approve", "print"}

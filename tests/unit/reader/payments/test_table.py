@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.messages import Message
 from reader.display.panels import steady_panel
 from reader.payments.abilities import Abilities
@@ -19,7 +19,7 @@ from tests.support.register.orders import order, tenders
 OFFERED = offered_payments(Abilities())
 
 
-@pytest.mark.parametrize("method", PaymentMethod)
+@pytest.mark.parametrize("method", PAYMENT_METHODS)
 def test_every_method_has_a_handler_with_translatable_texts(method: PaymentMethod) -> None:
     handler = HANDLERS[method]
     assert handler.manner and "{amount}" in handler.amount_text

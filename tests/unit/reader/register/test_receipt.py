@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from mesh.core.currency import Currency
 from mesh.core.text import display_width
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
 from mesh.views.register.vat import net_amounts
@@ -26,7 +26,7 @@ HEADING: Final = ReceiptHeading(
     "Forest Festival", "B07 Main stage bar", "2026-07-04 21:10:05", bytes.fromhex("3fa4b2c1" * 8)
 )
 GOODS, CUP_OUT, CUP_BACK, TIP = LineKind
-WRISTBAND, CARD, CASH, VOUCHER, GIVEN = PaymentMethod
+WRISTBAND, CARD, CASH, VOUCHER, GIVEN = sorted(PAYMENT_METHODS)
 NAMES: Final = ("", "Beer", "Wine", "Fries", "Lemonade", "Lager 25 cl", "Wheat 25 cl", "IPA 25 cl")
 BEER, WINE, FRIES, LEMONADE, LAGER, WHEAT, IPA = range(1, 8)
 
@@ -164,10 +164,10 @@ def test_receipt_says_what_was_sold_and_how_it_was_paid(sold, lines, sums, paid)
 
 def test_every_line_kind_and_payment_method_has_a_label():
     lines: list[LineSpec] = [(kind, 0, 1, 100, None) for kind in LineKind]
-    receipt = receipt_of(sale(1, lines, dict.fromkeys(PaymentMethod, 80)))
+    receipt = receipt_of(sale(1, lines, dict.fromkeys(sorted(PAYMENT_METHODS), 80)))
     assert [item.name for item in receipt.items] == ["Goods", "Cup deposit", "Cup returned", "Tip"]
     assert [name for name, _ in receipt.tenders][:5] == ["Wristband", "Card", "Cash", "Voucher", "Complimentary"]
-    assert len(receipt.tenders) == len(PaymentMethod)
+    assert len(receipt.tenders) == len(PAYMENT_METHODS)
 
 
 def test_cup_with_a_name_still_says_which_way_it_goes():

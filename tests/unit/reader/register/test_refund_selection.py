@@ -11,7 +11,7 @@ import pytest
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
 from mesh.entries.catalogue import Product
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import DiscountReason, SaleBody, Tender, decode_sale
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
@@ -20,7 +20,7 @@ from reader.register.own_sales import SaleHistory
 from reader.register.refund_selection import RefundRequest, build_refund, open_payments
 from tests.support.factory import LogWriter, Venue, Wristband
 
-WRISTBAND, CARD, CASH, VOUCHER, _ = PaymentMethod
+WRISTBAND, CARD, CASH, VOUCHER, _ = sorted(PAYMENT_METHODS)
 BEER = Product(1, "Beer", "", 455, 1900, staff_minor=301)
 LARGE = Product(2, "Beer large", "", 700, 1900)
 WATER = Product(3, "Water", "", 0, 700)

@@ -31,7 +31,7 @@ from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.end import EndBody
 from mesh.entries.night import CloseBody
-from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS, PaymentMethod
 from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.staff import Cashier, StaffList
@@ -369,7 +369,7 @@ def test_reused_voucher_is_reported_unless_refunded(night):
     assert sum_takings(report.hours.values()).by_method[PaymentMethod.VOUCHER] == 650 + 1000 + 500
 
 
-@pytest.mark.parametrize("method", PaymentMethod)
+@pytest.mark.parametrize("method", PAYMENT_METHODS)
 def test_every_payment_method_appears_in_the_takings(night, method):
     band, bar, euro = Wristband(night.venue, 1), night.bars[0], Currency("EUR", 2)
     band.issue(night.tills[0], 5000)

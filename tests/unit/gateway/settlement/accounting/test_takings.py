@@ -21,7 +21,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.commands.report import report
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import LineKind, OrderLine, Tender, decode_sale
 from mesh.entries.till import TillAction
 from mesh.limits import AMOUNT_MINOR_MAX, TIME_MS_MAX
@@ -192,7 +192,9 @@ def write_arbitrary_sales(bar, rng):
         ]
         owed, parts = sum(item.gross_minor for item in lines), [amount() for _ in range(rng.randint(0, 3))]
         parts += [owed - sum(parts)] if owed != sum(parts) else []
-        tenders = [Tender(rng.choice(list(PaymentMethod)), part, rng.randbytes(rng.choice((0, 16)))) for part in parts]
+        tenders = [
+            Tender(rng.choice(sorted(PAYMENT_METHODS)), part, rng.randbytes(rng.choice((0, 16)))) for part in parts
+        ]
         bar.log.time_ms = rng.choice((0, bar.log.time_ms % 10**13, 253_402_300_000_000, TIME_MS_MAX - 1000))
         options = {"catalogue": rng.choice((b"", bytes(32))), "refunds": rng.choice((None, sale))}
         sale = bar.sell(lines, *tenders, cashier=rng.choice((0, 1, 2**32 - 1)), **options)

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import Order, SaleBody, Tender, decode_sale
 from mesh.views.sales.postings import sale_postings
 from mesh.views.sales.sale_reader import read_sale
@@ -25,7 +25,7 @@ def confusing_bytes(rng, length):
 def test_read_sale_agrees_with_the_strict_decoder():
     rng = random.Random(5)
     for _ in range(5000):
-        methods = rng.choices((*[PaymentMethod.WRISTBAND] * 4, *PaymentMethod), k=rng.choice((0, 1, 1, 1, 2)))
+        methods = rng.choices((*[PaymentMethod.WRISTBAND] * 4, *sorted(PAYMENT_METHODS)), k=rng.choice((0, 1, 1, 1, 2)))
         tenders = tuple(
             Tender(
                 method,

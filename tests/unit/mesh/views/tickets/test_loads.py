@@ -17,8 +17,8 @@ from mesh.office.tickets.orders import ShopOrders
 from mesh.office.traders.figures import compute_figures
 from mesh.views.monitoring.urgent_updates import UpdateType
 from mesh.views.payable import Hold, assess_payable
+from mesh.views.ticket_tills import may_have_unseen_duplicate
 from mesh.views.tickets.duplicates import held_duplicates
-from mesh.views.tickets.tills import may_have_unseen_duplicate
 from mesh.views.wristbands.number import wristband_number
 from tests.support.factory import LogWriter
 from tests.support.histories.tickets import FIRST, SECOND, VENUE, TicketScene

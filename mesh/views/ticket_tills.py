@@ -42,8 +42,8 @@ def loading_tills(views: DeviceViews) -> list[DeviceCertificate]:
 def may_have_unseen_duplicate(views: DeviceViews, card: bytes, balance_minor: int) -> bool:
     """Return True if this wristband's balance may include credit that another till has also loaded.
 
-    Of two such loads, at most one passes: the till that pays the second has heard of the first. A wristband that
-    shows more than its account may have a load whose entries have not arrived.
+    If two such loads pass, one of their tills has heard of both, and pays out neither. A wristband that shows more
+    than its account may have a load whose entries have not arrived.
     """
     tickets = views.tickets
     if not tickets.is_used or len(tills := loading_tills(views)) < 2:
