@@ -14,6 +14,7 @@ from mesh.testing.people import search as people
 from mesh.testing.people.books import search as books
 from mesh.testing.people.nights import search as nights
 from mesh.testing.people.payouts import search as payouts
+from mesh.testing.people.tickets import search as tickets
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault
 from mesh.testing.shell.run import run_shell
@@ -26,7 +27,8 @@ INJECTIONS = 2
 def select_simulator(description: str) -> Callable[[int], Sequence[object]]:
     """Return a function from a seed to its violations, for the text of a `Simulator:` header."""
     name, *extras = description.split(", ")
-    if (search := {"people": people, "nights": nights, "payouts": payouts, "books": books}.get(name)) is not None:
+    searches = {"people": people, "nights": nights, "payouts": payouts, "books": books, "tickets": tickets}
+    if (search := searches.get(name)) is not None:
         return lambda seed: search.run_history(search.draw_history(seed)).violations
     if name == "shell":
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Final
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
@@ -17,6 +17,9 @@ from mesh.core.quota import charged_bytes
 from mesh.core.tables import Table
 from mesh.ports import Application
 from mesh.replication.frontier import Branch, Frontier
+
+_LIST_BYTES_PER_ENTRY: Final = 200
+"""This much of a ticket list takes about as long to fold as an ordinary entry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +58,7 @@ class Coverage:
         """The charged bytes of each log that was resumed or has grown."""
         self._changed: set[bytes] = set()
         self.uncovered = 0
-        """The number of entries added since the last :meth:`update`."""
+        """The number of entries added since the last :meth:`update`. A ticket list counts as several."""
 
     def resume(self, log_id: bytes, covered: CoveredLog) -> None:
         """Continue a log of the checkpoint. Call this before adding any of its batches."""
@@ -70,6 +73,8 @@ class Coverage:
             for (*_, kind, _), identifier, entry in zip(batch.fields, batch.ids, batch.entries, strict=True):
                 if kind in self.retained_kinds:
                     self._retained[identifier] = batch.log_id, entry
+                elif kind == Kind.TICKET_LIST:
+                    self.uncovered += len(entry) // _LIST_BYTES_PER_ENTRY
 
     def size_bytes(self, log_id: bytes) -> int:
         return self._sizes.get(log_id, 0)

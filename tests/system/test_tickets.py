@@ -223,3 +223,6 @@ def test_office_page_imports_after_a_choice_of_products_and_a_preview(tmp_path, 
     page = browser.wait_for("/tickets", "not confirmed by Gate A")
     assert "<b>A1-1" in page.text and "<b>A1" not in page.html
     assert b"OTHER,1," in browser.get("/tickets/refunds.csv").body
+    browser.confirm(upload(*(order(f"N{number}", "10.00") for number in range(1, 2001))))
+    books = browser.submit(browser.wait_for("/tickets", "Add up the credit"), "/tickets/books")
+    assert "Credit of 2,002 tickets" in books.text

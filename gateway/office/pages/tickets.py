@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import secrets
 from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Final
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.adjustments import sign_plan
@@ -11,6 +14,7 @@ from gateway.office.text import tickets as text
 from mesh.core.csv_export import encode_csv
 from mesh.errors import LocalError
 from mesh.limits import TICKET_FILE_BYTES_MAX
+from mesh.office.manager import manager_holdings
 from mesh.office.tickets.books import TicketBooks, read_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
@@ -18,26 +22,40 @@ from mesh.office.tickets.orders import load_orders
 from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.venue import read_config
 
+TICKETS_SHOWN_AT_ONCE_MAX: Final = 2000
+"""More of them could take over a second to add up, which then needs a button and a progress page."""
+
 routes = Routes()
 
 
-def _read_books(visit: Visit) -> TicketBooks:
-    with visit.replica() as replica:
-        return read_books(replica.holdings, load_orders(visit.venue))
+def _read_books(venue: Path) -> TicketBooks:
+    """Use a snapshot of its own, because a large event takes long enough to hold up the other pages."""
+    with manager_holdings(venue) as holdings:
+        return read_books(holdings, load_orders(venue))
+
+
+def _books_page(books: TicketBooks) -> Page:
+    tables, notes = list(text.books_tables(books)), list(text.books_notes(books))
+    return Page("tickets.html", credit=books, tables=tables, notes=notes)
 
 
 @routes.page("/tickets")
 def tickets(visit: Visit) -> Page:
-    books = _read_books(visit)
-    return Page(
-        "tickets.html", credit=books, tables=list(text.books_tables(books)), notes=list(text.books_notes(books))
-    )
+    with visit.replica() as replica:
+        if next(islice(replica.holdings.views.tickets.imported(), TICKETS_SHOWN_AT_ONCE_MAX, None), None):
+            return Page("tickets.html", credit=None)
+        return _books_page(read_books(replica.holdings, load_orders(visit.venue)))
+
+
+@routes.action("/tickets/books", "Adding up the credit")
+def add_up(form: Submission) -> Page:
+    return _books_page(_read_books(form.venue))
 
 
 @routes.page("/tickets/refunds.csv")
 def refunds(visit: Visit) -> Download:
     cancelled, decimal_comma = (bool(visit.query.get(name)) for name in ("cancelled", "decimal_comma"))
-    content = encode_csv(text.refund_rows(_read_books(visit), cancelled=cancelled), decimal_comma=decimal_comma)
+    content = encode_csv(text.refund_rows(_read_books(visit.venue), cancelled=cancelled), decimal_comma=decimal_comma)
     return Download(f"{'cancelled' if cancelled else 'never-loaded'}-credit.csv", "text/csv; charset=utf-8", content)
 
 

@@ -12,7 +12,7 @@ from mesh.core.text import format_count
 from mesh.core.ticket_code import ticket_number
 from mesh.formatting.labels import format_local_minute
 from mesh.office.tickets.books import Fate, ShopItem, TicketBooks
-from mesh.office.tickets.importing import ImportPlan, Tally
+from mesh.office.tickets.importing import WITHDRAW_ABSENT, ImportPlan, Tally
 from mesh.office.tickets.shop_list import Place
 from mesh.remedies import ChargeDuplicates, advise, option
 from mesh.views.register.sales import format_plain_amount
@@ -41,8 +41,7 @@ def plan_tables(plan: ImportPlan) -> Iterator[Table]:
 def plan_notes(plan: ImportPlan) -> Iterator[str]:
     yield from plan.notes
     if plan.absent.tickets:
-        choice = option("add --withdraw-absent", "tick 'Withdraw credit that this list lacks'")
-        yield advise("If this list is complete, and the absent credit was cancelled, ", choice, ".")
+        yield advise("If this list is complete, and the absent credit was cancelled, ", WITHDRAW_ABSENT, ".")
     if plan.restored.tickets:
         amount = plan.currency.format(plan.restored.amount_minor)
         yield f"Warning: {amount} of the credit to add was withdrawn earlier. Is this the newest export?"
@@ -136,6 +135,12 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
         yield f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}."
     if books.unlisted_minor:
         yield f"Warning: tills have loaded a further {money(books.unlisted_minor)} that no trusted import has."
+    if books.unidentified_minor:
+        amount = money(books.unidentified_minor)
+        yield (
+            f"Warning: {amount} of top-ups was posted without entries, and may be ticket credit. "
+            "Up to that much is wrongly listed as never loaded, or was loaded twice unnoticed."
+        )
     if any(one.duplicate.open_minor for one in books.double_loads):
         yield advise("To settle the duplicates, ", ChargeDuplicates(), ".")
 

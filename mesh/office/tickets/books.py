@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from mesh.core.currency import Currency
+from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.orders import ShopOrders
 from mesh.office.tickets.shop_list import Place
@@ -18,6 +19,7 @@ from mesh.views.ticket_tills import loading_tills, may_load, tills_in_service
 from mesh.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.views.tickets.duplicates import Duplicate, all_duplicates
 from mesh.views.wristbands.losses import LossReason, explain_losses
+from mesh.views.wristbands.number import wristband_number
 
 
 class Fate(StrEnum):
@@ -56,6 +58,8 @@ class TicketBooks:
     never_loaded_minor: int
     unlisted_minor: int
     """Loads beyond every import, which an untrusted list or a dishonest till explains."""
+    unidentified_minor: int
+    """The top-ups that were posted without their entries, if a till that may load is gone. They may be loads."""
     duplicate_minor: int
     open_minor: int
     """The part of the duplicates that no manager has charged yet."""
@@ -73,7 +77,7 @@ class TicketBooks:
 
 def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
     views, tickets, safety = holdings.views, holdings.views.tickets, _RefundSafety(holdings)
-    credits_, duplicates = list(tickets.all()), list(all_duplicates(tickets))
+    credits_, duplicates = list(map(orders.correct, tickets.all())), list(all_duplicates(tickets))
     unlisted_minor = sum(max(0, one.loaded_minor - one.imported_minor) for one in credits_)
 
     def describe(duplicate: Duplicate) -> DoubleLoad:
@@ -83,12 +87,13 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
 
     return TicketBooks(
         currency=event_config(views).currency,
-        tickets=sum(bool(one.imported_minor) for one in credits_),
+        tickets=len({_position(one.ticket, orders) for one in credits_ if one.imported_minor}),
         imported_minor=sum(one.imported_minor for one in credits_),
         loaded_minor=sum(one.loaded_minor for one in credits_) - unlisted_minor,
         withdrawn_minor=sum(one.withdrawn_minor for one in credits_),
         never_loaded_minor=sum(one.unloaded_minor for one in credits_),
         unlisted_minor=unlisted_minor,
+        unidentified_minor=_missing_top_ups_minor(holdings) if safety.gone else 0,
         duplicate_minor=sum(one.amount_minor for one in duplicates),
         open_minor=sum(max(0, one.open_minor) for one in duplicates),
         lost_minor=_lost_minor(holdings, {charge.card for one in duplicates for charge in one.charges}),
@@ -97,6 +102,16 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
         loading_tills=[till.name for till in loading_tills(views)],
         outdated_tills=[name for name, acks in safety.acks if tickets.lists().keys() - acks.keys()],
     )
+
+
+def _position(ticket: bytes, orders: ShopOrders) -> Place | bytes:
+    """Return a value that a ticket's old and new codes share."""
+    return place if all(place := orders.places.get(ticket, Place("", ""))) else ticket
+
+
+def _missing_top_ups_minor(holdings: Holdings) -> int:
+    posted = (one.body for one in holdings.views.cards.adjustments() if one.body.reason is Reason.MISSING_TAPS)
+    return sum(max(0, one.top_ups_minor) for one in posted if one.gap != UNFINISHED_TOP_UP)
 
 
 def _lost_minor(holdings: Holdings, charged: set[bytes]) -> int:
@@ -109,10 +124,11 @@ class _RefundSafety:
     def __init__(self, holdings: Holdings) -> None:
         views = holdings.views
         self.acks = [(till.name, views.tickets.acknowledged(till.serial)) for till in tills_in_service(views)]
-        self._is_final = views.closes.last_night() is not None and not find_finality(holdings).is_provisional
+        self._has_ended = views.closes.last_night() is not None
+        self._is_final = self._has_ended and not find_finality(holdings).is_provisional
         parts = (part for night in find_nights(views) for part in night.devices)
         gone = {*views.trust.revocations.serials(), *(part.device.serial for part in parts if part.write_off)}
-        self._gone = [
+        self.gone = [
             (one.name, views.tickets.acknowledged(one.serial))
             for one in views.devices.all()
             if one.serial in gone and may_load(views, one)
@@ -120,11 +136,11 @@ class _RefundSafety:
 
     def obstacle(self, credit: TicketCredit, fate: Fate) -> str:
         if fate is Fate.CANCELLED:
-            return "it is on a wristband"
+            return f"it was loaded onto {', '.join(wristband_number(load.body.card) for load in credit.loads)}"
         if credit.interrupted:
             return "an interrupted tap may have loaded it"
         if fate is Fate.NEVER_LOADED and not self._is_final:
-            return "tills can still load it"
+            return "the closing is not complete" if self._has_ended else "tills can still load it"
 
         def unconfirmed(tills: Sequence[tuple[str, dict[bytes, list[bytes]]]]) -> str:
             is_cleared = fate is Fate.WITHDRAWN
@@ -136,13 +152,13 @@ class _RefundSafety:
 
         if not self._is_final and (names := unconfirmed(self.acks)):
             return f"not confirmed by {names}"
-        return (names := unconfirmed(self._gone)) and f"a lost or revoked till may have loaded it: {names}"
+        return (names := unconfirmed(self.gone)) and f"a lost or revoked till may have loaded it: {names}"
 
 
 def _shop_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety) -> Iterator[ShopItem]:
     amounts = {
         Fate.NEVER_LOADED: credit.unloaded_minor,
-        Fate.WITHDRAWN: 0 if credit.ticket in orders.replaced else credit.withdrawn_minor,  # Its new code has that.
+        Fate.WITHDRAWN: credit.withdrawn_minor,
         Fate.CANCELLED: credit.cancelled_minor,
     }
     for fate, amount_minor in amounts.items():

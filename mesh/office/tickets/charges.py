@@ -60,4 +60,4 @@ def _describe(holdings: Holdings, duplicate: Duplicate, charge: ManagerAdjustmen
         return
     yield f"wristband {number} gives back {money(-charge.wristband_minor)}."
     if charge.venue_cost_minor:
-        yield f"The venue loses the other {money(charge.venue_cost_minor)}, which was spent."
+        yield f"The venue loses the other {money(charge.venue_cost_minor)}, which was spent or paid out."

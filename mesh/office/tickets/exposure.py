@@ -35,7 +35,8 @@ class TicketExposure(NamedTuple):
         if not self.imported_minor:
             return []
         if self.tills < 2:
-            return [f"Ticket credit: {format_count(self.tills, 'till')} may load it, so none can be loaded twice."]
+            tills = format_count(self.tills, "till")
+            return [f"Ticket credit: {tills} may load it. Once every till knows that, none can be loaded twice."]
         text = (
             f"Ticket credit: {self.tills} tills may load it. While they are disconnected, one ticket can cost "
             f"({self.tills} - 1) x {currency.format(self.largest_minor)} = {currency.format(self.per_ticket_minor)}, "

@@ -4,6 +4,7 @@
 * Credit is withdrawn if the list has it as cancelled or, without statuses, states a smaller amount. Credit that the
   list merely lacks is *absent*, and is withdrawn only on request.
 * If a position has a new code, the old one keeps what it has loaded, and the new one gets the rest.
+* A product stops being credit only together with that request, since its credit would stay behind as absent.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind
@@ -25,8 +27,11 @@ from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import BadShopList, ListedCredit, Place, ShopList, sum_credit
 from mesh.remedies import Refusal, UseNewestRules, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.spreadsheets.grid import quoted
 from mesh.views.device_views import DeviceViews
 from mesh.views.tickets.credit import TicketCredit
+
+WITHDRAW_ABSENT: Final = option("add --withdraw-absent", "tick 'Withdraw credit that this list lacks'")
 
 
 @dataclass(slots=True)
@@ -109,11 +114,13 @@ def plan_import(
     listed = sum_credit(shop, chosen, config.currency, notes.append)
     former = _former_codes(listed, orders)
     replaced = {ticket for tickets in former.values() for ticket in tickets}
+    if dropped := [shop.products[key] for key in sorted((orders.products - chosen) & shop.products.keys())]:
+        notes.append(_explain_dropped(dropped, withdraw_absent=withdraw_absent))
     places = orders.places | {ticket: credit.place for ticket, credit in listed.items()}
-    orders = ShopOrders(places, frozenset(replaced | (orders.replaced - listed.keys())), chosen or orders.products)
+    orders = ShopOrders(places, dict(orders.corrected), chosen | (orders.products - shop.products.keys()))
     names = sorted(shop.products[key] for key in chosen)
     plan = ImportPlan(config.currency, views.tickets.next_number(), orders, names, notes)
-    comparison = _Comparison(views, plan, withdraw_absent=withdraw_absent)
+    comparison = _Comparison(views, plan, withdraw_absent=withdraw_absent, is_correction=bool(dropped))
     for ticket, credit in listed.items():
         comparison.compare(ticket, credit, former.get(ticket, ()), has_statuses=shop.has_statuses)
     for ticket in comparison.published.keys() - listed.keys() - replaced:
@@ -135,6 +142,15 @@ def _choose_products(shop: ShopList, wanted: Collection[str], orders: ShopOrders
     return frozenset(chosen)
 
 
+def _explain_dropped(products: Sequence[str], *, withdraw_absent: bool) -> str:
+    names = ", ".join(map(quoted, products))
+    if not withdraw_absent:
+        cause = f"earlier imports counted {names} as credit. Choose that too"
+        remedy = ". If it was a mistake, take a complete export and "
+        raise Refusal(cause, remedy, WITHDRAW_ABSENT, ". Nothing was imported")
+    return f"Warning: {names} no longer counts as credit. That part of the withdrawal needs no refund."
+
+
 def _former_codes(listed: Mapping[bytes, ListedCredit], orders: ShopOrders) -> dict[bytes, list[bytes]]:
     """Return the earlier codes of each listed ticket's position."""
     unlisted = defaultdict[Place, list[bytes]](list)
@@ -147,9 +163,10 @@ def _former_codes(listed: Mapping[bytes, ListedCredit], orders: ShopOrders) -> d
 class _Comparison:
     """Adds the changes of one position after another to a plan."""
 
-    def __init__(self, views: DeviceViews, plan: ImportPlan, *, withdraw_absent: bool) -> None:
-        self._tickets, self._plan, self._withdraw_absent = views.tickets, plan, withdraw_absent
-        self.published = {credit.ticket: credit for credit in views.tickets.imported()}
+    def __init__(self, views: DeviceViews, plan: ImportPlan, *, withdraw_absent: bool, is_correction: bool) -> None:
+        self._tickets, self._plan, self._corrected = views.tickets, plan, plan.orders.corrected
+        self._withdraw_absent, self._is_correction = withdraw_absent, is_correction
+        self.published = {credit.ticket: plan.orders.correct(credit) for credit in views.tickets.imported()}
 
     def compare(
         self, ticket: bytes, listed: ListedCredit | None, former: Sequence[bytes], *, has_statuses: bool
@@ -157,7 +174,7 @@ class _Comparison:
         plan, listed = self._plan, listed or ListedCredit(Place("", ""))
         known = {one: self.published.get(one) or TicketCredit(one) for one in (*former, ticket)}
         before_minor = sum(credit.amount_minor for credit in known.values())
-        most_minor = max(before_minor, *(credit.imported_minor for credit in known.values()))
+        most_minor = sum(credit.imported_minor for credit in known.values())
         after_minor = max(listed.paid_minor, min(before_minor, listed.paid_minor + listed.unpaid_minor))
         unlisted_minor = most_minor - listed.paid_minor - listed.unpaid_minor - listed.cancelled_minor
         absent_minor = max(0, min(before_minor - after_minor, unlisted_minor)) if has_statuses else 0
@@ -172,14 +189,27 @@ class _Comparison:
             plan.withdrawn.add(before_minor - max(after_minor, loaded_minor))
             if loaded_minor > after_minor:
                 plan.cancelled[ticket] = loaded_minor - after_minor
+        if self._is_correction and most_minor > (real_minor := listed.paid_minor + listed.cancelled_minor):
+            self._corrected[ticket] = real_minor
         for old in former:
-            kept_minor = min(after_minor, self._tickets.credit(old).loaded_minor)
-            after_minor -= kept_minor
-            plan.moved.add(min(after_minor, known[old].amount_minor - kept_minor))
-            self._change(known[old], kept_minor)
+            after_minor -= self._split(known[old], known[ticket], after_minor)
         self._change(known[ticket], after_minor)
 
+    def _split(self, old: TicketCredit, new: TicketCredit, amount_minor: int) -> int:
+        """Leave an old code the part of a position's credit that it has loaded, and return that."""
+        kept_minor = min(amount_minor, self._tickets.credit(old.ticket).loaded_minor)
+        if moved_minor := min(amount_minor, old.amount_minor) - kept_minor:
+            giver = old if moved_minor > 0 else new  # An old code takes back what it loaded before the news came.
+            self._corrected[giver.ticket] = max(0, giver.imported_minor - abs(moved_minor))
+            self._plan.moved.add(moved_minor)
+        if kept_minor and not new.list_id:
+            self._plan.raised[new.ticket] = 0  # Even without credit, tills should know the code.
+        self._change(old, kept_minor)
+        return kept_minor
+
     def _change(self, credit: TicketCredit, amount_minor: int) -> None:
+        if credit.ticket in self._corrected:
+            self._corrected[credit.ticket] = max(self._corrected[credit.ticket], amount_minor)
         if amount_minor != credit.amount_minor:
             changes = self._plan.raised if amount_minor > credit.amount_minor else self._plan.lowered
             changes[credit.ticket] = amount_minor

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError
 from mesh.office.tickets.shop_list import Place
 from mesh.shell.system.files import make_new_directory, replace_file
+from mesh.views.tickets.credit import TicketCredit
 
 TICKETS_DIRECTORY: Final = "tickets"
 _FILE: Final = "orders.json"
@@ -19,10 +20,17 @@ _VERSION: Final = 1
 @dataclass(frozen=True, slots=True)
 class ShopOrders:
     places: dict[bytes, Place] = field(default_factory=dict)
-    replaced: frozenset[bytes] = frozenset()
-    """The tickets whose position has another code now."""
+    corrected: dict[bytes, int] = field(default_factory=dict)
+    """What counts as imported for the tickets whose credit moved to another code, or came from a wrong product."""
     products: frozenset[str] = frozenset()
-    """The products that were last chosen as credit."""
+    """The products that count as credit."""
+
+    def correct(self, credit: TicketCredit) -> TicketCredit:
+        """Return a ticket's state without the part of its withdrawals that the shop has no reason to refund."""
+        if (corrected_minor := self.corrected.get(credit.ticket)) is None:
+            return credit
+        used_minor = min(credit.loaded_minor, credit.imported_minor)
+        return replace(credit, imported_minor=max(corrected_minor, credit.amount_minor, used_minor))
 
 
 def load_orders(venue: Path) -> ShopOrders:
@@ -30,7 +38,8 @@ def load_orders(venue: Path) -> ShopOrders:
     try:
         stored = json.loads(path.read_bytes())
         places = {bytes.fromhex(ticket): Place(*place) for ticket, place in stored["places"].items()}
-        return ShopOrders(places, frozenset(map(bytes.fromhex, stored["replaced"])), frozenset(stored["products"]))
+        corrected = {bytes.fromhex(ticket): int(minor) for ticket, minor in stored["corrected"].items()}
+        return ShopOrders(places, corrected, frozenset(stored["products"]))
     except FileNotFoundError:
         return ShopOrders()
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
@@ -43,7 +52,7 @@ def save_orders(venue: Path, orders: ShopOrders) -> None:
     stored = {
         "version": _VERSION,
         "places": {ticket.hex(): place for ticket, place in orders.places.items()},
-        "replaced": sorted(map(bytes.hex, orders.replaced)),
+        "corrected": {ticket.hex(): minor for ticket, minor in orders.corrected.items()},
         "products": sorted(orders.products),
     }
     if not directory.exists():

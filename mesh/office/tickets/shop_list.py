@@ -163,6 +163,9 @@ def _read_rows(
             raise BadShopList(f"{sheet.place(line)}: {problem}")
         is_valid = is_ticket_code(code) and not _SHORTENED.fullmatch(code)
         is_valid = is_valid and not sheet.source.problem(line, cells, indexes[0])
+        if is_valid and code in f"{order} {position}":
+            problem = "its order or position contains the ticket code, which must not be stored. Delete that column"
+            raise BadShopList(f"{sheet.place(line)}: {problem}")
         short += is_valid and len(code) < _GUESSABLE_CHARS
         # pretix marks test orders only by their code.
         state = Status.TEST if is_pretix and order[1:2] == "0" else read_status(status, blocked, "status" in columns)

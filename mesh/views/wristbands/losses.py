@@ -77,7 +77,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.REJECTED_TOP_UP: "a manager rejected an untrusted top-up",
     LossReason.CORRECTION: "a manager made a correction",
     LossReason.OWN_PURCHASES: "a manager charged the guest for purchases with a replaced wristband",
-    LossReason.DUPLICATE_CREDIT: "a ticket's credit was loaded twice, and the duplicate was spent",
+    LossReason.DUPLICATE_CREDIT: "a ticket's credit was loaded twice, and the duplicate was spent or paid out",
 }
 TOP_UP_REASONS: Final = frozenset({LossReason.MISSING_TOP_UP, LossReason.REJECTED_TOP_UP})
 """These correct the amount that guests paid in, and are therefore no part of the amount lost."""

@@ -1,6 +1,8 @@
 import pytest
 
+from mesh.core.currency import Currency
 from mesh.core.ticket_code import ticket_id
+from mesh.device.coverage import Coverage
 from mesh.entries.rules import RULES_TICKETS
 from mesh.errors import LocalError
 from mesh.limits import TICKET_LIST_ROWS_MAX
@@ -8,6 +10,8 @@ from mesh.office.tickets.books import Fate, read_books
 from mesh.office.tickets.importing import Tally, plan_import
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import read_shop_list
+from mesh.views.wristbands.number import wristband_number
+from reader.wristbands.ticket_credit import explain_empty
 from tests.support.histories.tickets import KEY, TicketScene
 from tests.support.ticket_shop import CREDIT, code_of, export, order
 
@@ -55,10 +59,10 @@ def test_products_must_be_chosen_and_the_rules_must_be_new_enough():
 
 def test_cancelled_credit_is_withdrawn_if_unused_and_reported_if_loaded():
     shop = Shop()
-    shop.load(ANNA, shop.gates[0])
+    number = wristband_number(shop.load(ANNA, shop.gates[0]).band.card)
     plan = shop.read(export(order("ANNAS", "50.00", status="canceled"), order("BERTS", "20.00", ("10.00", "canceled"))))
     assert (plan.withdrawn, plan.cancelled, shop.amounts()) == (Tally(1, 1000), {ANNA: 5000}, [0, 2000])
-    assert shop.items(Fate.CANCELLED) == [("ANNAS", 5000, "it is on a wristband")]
+    assert shop.items(Fate.CANCELLED) == [("ANNAS", 5000, f"it was loaded onto {number}")]
 
 
 @pytest.mark.parametrize(
@@ -109,6 +113,70 @@ def test_new_code_gets_only_what_the_old_one_has_not_loaded():
     assert (plan.added, plan.moved, plan.withdrawn, plan.absent) == (Tally(1, 1500), Tally(1, 3000), Tally(), Tally())
     assert not shop.read(data).has_changes
     assert shop.items(Fate.WITHDRAWN) == shop.items(Fate.CANCELLED) == []
+    books = read_books(shop.holdings(), shop.orders)
+    assert (books.tickets, books.imported_minor, books.withdrawn_minor) == (2, 9500, 0)
+
+
+def test_old_code_that_was_loaded_offline_takes_the_credit_back():
+    shop, data = Shop(), export(order("ANNAS", "50.00", secret="annas-new-code"))
+    offline = shop.load(ANNA, shop.gates[0], is_torn=True)
+    shop.read(data)
+    shop.commit(offline)
+    shop.read(data)
+    assert shop.amounts(ANNA, ticket_id(KEY, "annas-new-code")) == [5000, 0]
+    assert read_books(shop.holdings(), shop.orders).imported_minor == 8000
+
+
+def test_older_export_does_not_offer_a_refund_of_what_the_new_code_loaded():
+    shop = Shop()
+    shop.read(export(order("ANNAS", "50.00", secret="annas-new-code")))
+    shop.load(ticket_id(KEY, "annas-new-code"), shop.gates[0])
+    assert not shop.read(export(order("ANNAS", "50.00"))).has_changes
+    assert shop.items(Fate.WITHDRAWN) == []
+
+
+def test_tills_learn_a_new_code_whose_credit_is_used():
+    shop = Shop()
+    shop.load(ANNA, shop.gates[0])
+    shop.read(data := export(order("ANNAS", "50.00", secret="annas-new-code")))
+    credit = shop.credit(ticket_id(KEY, "annas-new-code"))
+    assert credit.list_id and "earlier code" in explain_empty(credit, Currency("EUR", 2), str)
+    assert not shop.read(data).has_changes
+
+
+def test_cancellation_that_comes_with_a_new_code_is_listed_for_refund():
+    shop = Shop()
+    shop.read(export(order("ANNAS", "50.00", status="canceled", secret="annas-new-code")))
+    assert [row[:2] for row in shop.items(Fate.WITHDRAWN)] == [("ANNAS", 5000)]
+
+
+def test_wrong_product_is_dropped_only_on_request_and_is_never_refunded():
+    shop, data = Shop(), export(order("ANNAS", "50.00"), order("BERTS", "20.00", "10.00"))
+    shop.read(data, list(read_shop_list(data, KEY).products))
+    assert sum(shop.amounts()) > 8000
+    with pytest.raises(LocalError, match="If it was a mistake"):
+        shop.read(data, [CREDIT])
+    shop.read(data, [CREDIT], withdraw_absent=True)
+    assert (shop.amounts(), shop.items(Fate.WITHDRAWN)) == ([5000, 3000], [])
+    shop.read(export(order("ANNAS", "50.00", status="canceled")))
+    assert [row[:2] for row in shop.items(Fate.WITHDRAWN)] == [("ANNAS", 5000)]
+
+
+def test_product_is_remembered_through_an_export_that_lacks_it():
+    shop, data = Shop(), export(order("ANNAS", "50.00"))
+    shop.read(data, everything := set(read_shop_list(data, KEY).products))
+    shop.read(export(order("BERTS")))
+    assert shop.orders.products == everything
+
+
+def test_large_list_makes_a_checkpoint_due_as_many_entries_would():
+    shop = Shop()
+    shop.read("\n".join(["code,credit", *(f"{code_of(number)},10" for number in range(1000))]).encode())
+    holdings, log = shop.holdings(), shop.office
+    coverage = Coverage(holdings.views)
+    for batch in holdings.batches(log.log_id, 0, log.head_seq):
+        coverage.add(batch, holdings.geneses[log.log_id])
+    assert coverage.uncovered >= 100
 
 
 def test_withdrawal_is_safe_once_every_till_confirms_that_it_did_not_load():

@@ -91,3 +91,9 @@ def test_bad_list_is_refused_without_quoting_a_code(data, cause):
     with pytest.raises(BadShopList, match=cause) as raised:
         read(data, CREDIT)
     assert "k7m2" not in str(raised.value) and str(raised.value).endswith("Nothing was imported")
+
+
+def test_order_number_that_reveals_the_code_is_refused():
+    with pytest.raises(BadShopList, match="contains the ticket code") as refusal:
+        read(b"order,ticket code,credit\n#SECRETCODE0001,SECRETCODE0001,10")
+    assert "SECRET" not in str(refusal.value)

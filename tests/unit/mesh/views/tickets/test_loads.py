@@ -3,7 +3,7 @@ import pytest
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.entries.definition import InvalidEntry
 from mesh.entries.heartbeat import Heartbeat
-from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
+from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, GapExtent, ManagerAdjustment, Reason
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.rules import RULES_TICKETS
 from mesh.entries.supplement import SUPPLEMENT, TICKET_SUPPLEMENT, Supplement
@@ -156,6 +156,16 @@ def test_managers_decision_about_a_torn_load_decides_the_credit(scene, accepted_
     )
     scene.office.append(Kind.MANAGER_ADJUSTMENT, decision.encode())
     assert (scene.credit().loaded_minor, scene.credit().interrupted) == (accepted_minor, ())
+
+
+def test_books_state_the_top_ups_that_a_lost_till_may_have_loaded(scene):
+    card, gap = scene.wristband().card, GapExtent(1, 1)
+    amounts = {"wristband_minor": 5000, "top_ups_minor": 5000}
+    posted = ManagerAdjustment(reason=Reason.MISSING_TAPS, subject=bytes(16), card=card, gap=gap, **amounts)
+    scene.office.append(Kind.MANAGER_ADJUSTMENT, posted.encode())
+    assert scene.books().unidentified_minor == 0
+    holdings = scene.holdings(revocations=[VENUE.revocation(scene.gates[0].device)])
+    assert read_books(holdings, ShopOrders()).unidentified_minor == 5000
 
 
 def test_till_cannot_pass_off_anothers_cash_top_up_as_a_duplicate(scene):
