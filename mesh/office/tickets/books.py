@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from mesh.core.currency import Currency
+from mesh.core.kinds import Role
 from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.orders import ShopOrders
@@ -15,7 +16,7 @@ from mesh.office.tickets.shop_list import Place
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
 from mesh.views.night.provisional import find_finality
-from mesh.views.ticket_tills import loading_tills, may_load, tills_in_service
+from mesh.views.ticket_tills import loading_tills, tills_in_service
 from mesh.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.views.tickets.duplicates import Duplicate, all_duplicates
 from mesh.views.wristbands.losses import LossReason, explain_losses
@@ -59,7 +60,7 @@ class TicketBooks:
     unlisted_minor: int
     """Loads beyond every import, which an untrusted list or a dishonest till explains."""
     unidentified_minor: int
-    """The top-ups that were posted without their entries, if a till that may load is gone. They may be loads."""
+    """The top-ups that were posted without their entries, if a till is gone. They may be loads."""
     duplicate_minor: int
     open_minor: int
     """The part of the duplicates that no manager has charged yet."""
@@ -131,7 +132,7 @@ class _RefundSafety:
         self.gone = [
             (one.name, views.tickets.acknowledged(one.serial))
             for one in views.devices.all()
-            if one.serial in gone and may_load(views, one)
+            if one.serial in gone and Role.TILL in one.roles  # The choice of tills may have changed since.
         ]
 
     def obstacle(self, credit: TicketCredit, fate: Fate) -> str:

@@ -137,11 +137,19 @@ def read_shop_list(data: bytes, event_key: bytes) -> ShopList:
     columns = {name: found[0] for name, found in match_columns(sheet.names, [*_REQUIRED, *_OPTIONAL]).items()}
     used = ", ".join(quoted(sheet.headings[index]) for index in sorted(columns.values()))
     notes.append(f"Only these columns are read: {used}.")
-    products, rows = dict[str, str](), list[ShopRow]()
+    products, rows, first, repeats = dict[str, str](), list[ShopRow](), dict[Place, ShopRow](), 0
     for row, name in _read_rows(sheet, columns, event_key, notes):
+        if all(row.place) and (earlier := first.setdefault(row.place, row)) is not row:
+            if earlier[1:] != row[1:]:
+                problem = f"this position is also in {sheet.place(earlier.line)}, with other values. Use one export"
+                raise BadShopList(f"{sheet.place(row.line)}: {problem}")
+            repeats += 1
+            continue
         rows.append(row)
         if row.product:
             products.setdefault(row.product, name or row.product)
+    if repeats:
+        notes.append(f"Skipped {format_count(repeats, 'repeated row')}.")
     if not rows:
         raise BadShopList("the list has no tickets")
     return ShopList(rows, products, sheet.source.unit, "status" in columns, notes)
@@ -188,10 +196,12 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
     skipped = defaultdict[str, list[tuple[int, int]]](list)
     for row in (row for row in shop.rows if not shop.products or row.product in products):
         holder = positions.get(Place(row.place.order, row.add_on_to)) if row.add_on_to else row
+        if holder is row and is_blank(row.amount):
+            skipped["for lack of an amount"].append((row.line, 0))
+            continue
         amount_minor = parse(row.amount)
         if holder is None or not holder.ticket or row.status is None or amount_minor is None:
-            if holder is not row or not is_blank(row.amount):
-                problems.append(f"{shop.unit} {row.line}: {_explain(row, holder, currency)}")
+            problems.append(f"{shop.unit} {row.line}: {_explain(row, holder, currency)}")
             continue
         status = Status.BLOCKED if row.status is Status.PAID and holder.status is Status.BLOCKED else row.status
         if status is not Status.PAID:

@@ -20,6 +20,7 @@ from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import Tender, open_amount_line
 from tests.support.factory import LogWriter, Venue
 from tests.support.fiscal.sales import BEERS, PRICES, sold
+from tests.support.histories import tickets
 
 BAR: Final = "Bar A"
 
@@ -126,3 +127,13 @@ def test_replaced_ledger_is_detected_even_if_it_keeps_its_epoch(ledger):
         ledger.numbers()
     with pytest.raises(LedgerUnavailable, match="restored or replaced"):
         ledger.receive(LogWriter(ledger.venue.device("Bar C", Role.READER)), log)
+
+
+def test_ticket_load_is_no_sale_and_does_not_hold_up_the_sales_around_it(ledger):
+    scene = tickets.TicketScene()
+    scene.publish({tickets.FIRST: 5000})
+    sell(gate := scene.gates[0], 1)
+    scene.load(tickets.FIRST, gate)
+    sell(gate, 2)
+    assert ledger.receive(scene.office, gate) == {"Gate A"}
+    assert [item.body.number for item in ledger.source.waiting("Gate A", {}).sales] == [1, 2]

@@ -11,6 +11,7 @@ from mesh.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.views.register.sales import sales_by_day, spreadsheet_rows
 from mesh.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
 from tests.support.factory import LogWriter, Venue
+from tests.support.histories.tickets import FIRST, TicketScene
 
 EUR = Currency("EUR", 2)
 HEADING = ReportHeading("bar", str, str)
@@ -39,3 +40,10 @@ def test_methods_can_be_told_apart_in_every_report() -> None:
     rows = PAYMENT_METHODS.values()
     assert len({row.label for row in rows}) == len({row.status_key for row in rows}) == len(rows)
     assert all(row.fiscal_name for row in rows if row.fiscal_type == "OTHER")
+
+
+def test_ticket_credit_has_its_own_line_in_the_z_report_and_stays_out_of_the_drawer():
+    (scene := TicketScene()).publish({FIRST: 5000})
+    (sales,) = sales_by_day(map(decode_entry, scene.load(FIRST, scene.gates[0]).gate.entries))
+    assert "Ticket credit 50.00" in " ".join(" ".join(z_report_lines(sales.day, HEADING, EUR)).split())
+    assert (sales.day.drawer.top_ups_minor, sales.day.card_top_ups_minor, sales.day.receipts) == (0, 0, 0)

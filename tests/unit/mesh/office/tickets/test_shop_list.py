@@ -97,3 +97,15 @@ def test_order_number_that_reveals_the_code_is_refused():
     with pytest.raises(BadShopList, match="contains the ticket code") as refusal:
         read(b"order,ticket code,credit\n#SECRETCODE0001,SECRETCODE0001,10")
     assert "SECRET" not in str(refusal.value)
+
+
+def test_row_without_an_amount_is_named_as_skipped():
+    notes = []
+    sum_credit(read_shop_list(b"code,credit\nSECRETCODE0001,n/a\nSECRETCODE0002,5", KEY), (), EUR, notes.append)
+    assert notes == ["Skipped 1 row with EUR 0.00, for lack of an amount: line 2."]
+
+
+def test_position_in_two_pasted_exports_counts_once_or_is_refused():
+    assert read(export(*ORDERS, *ORDERS), CREDIT)[0] == read(export(*ORDERS), CREDIT)[0]
+    with pytest.raises(BadShopList, match="line 4: this position is also in line 2"):
+        read(export(order("PLAIN", "40.00"), order("PLAIN", "40.00", status="canceled")), CREDIT)

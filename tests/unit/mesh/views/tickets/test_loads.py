@@ -200,3 +200,11 @@ def test_released_supplement_kind_never_has_the_new_method(scene):
     for definition, supplement in ((SUPPLEMENT, by_ticket), (TICKET_SUPPLEMENT, Supplement(0))):
         with pytest.raises(InvalidEntry):
             definition.read_valid(supplement.encode(), genesis, VENUE.root)
+
+
+def test_lost_till_makes_refunds_unsafe_even_after_another_was_chosen_to_load(scene):
+    scene.edit(ticket_tills="Gate B")
+    scene.publish({FIRST: 0, SECOND: 0}, is_withdrawal=True)
+    scene.acknowledge(scene.gates[1])
+    books = read_books(scene.holdings(revocations=[VENUE.revocation(scene.gates[0].device)]), ShopOrders())
+    assert {item.obstacle for item in books.items} == {"a lost or revoked till may have loaded it: Gate A"}
