@@ -13,7 +13,7 @@ from signed_logs import AMOUNT, SEQ, Entry, Log, Tap, parse, require
 
 TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK = range(66, 70)
 TICKET_BYTES, ROW_BYTES = 16, 20
-LIST_BODY = (range(1, 2**32), bool, bytes)
+LIST_BODY = (range(1, 2**32), bool, bytes, bytes)
 LOAD_BODY = (16, AMOUNT, range(1 - 2**31, 2**31), 8, 16, 16, SEQ)
 TOTALS = ("imported", "loaded", "withdrawn", "never_loaded", "unlisted", "duplicates", "charged", "interrupted")
 
@@ -68,9 +68,11 @@ class Accounts(NamedTuple):
 def parse_list(entry: Entry, log: Log) -> tuple[int, dict[bytes, int]]:
     """Return a list's number, and its amounts by ticket."""
     require("manager" in log.device.roles)
-    number, _, packed = parse(entry.body, LIST_BODY)
+    number, _, packed, codes = parse(entry.body, LIST_BODY)
     amounts = {row[:TICKET_BYTES]: int.from_bytes(row[TICKET_BYTES:]) for row in split(packed, ROW_BYTES)}
-    require(0 < len(packed) == len(amounts) * ROW_BYTES and max(amounts.values()) in AMOUNT)
+    require(len(packed) == len(amounts) * ROW_BYTES and max(amounts.values(), default=0) in AMOUNT)
+    renamed = {pair[:TICKET_BYTES] for pair in split(codes, 2 * TICKET_BYTES)}  # A new code moves no money.
+    require(bool(packed or codes) and len(codes) == len(renamed) * 2 * TICKET_BYTES)
     return number, amounts
 
 

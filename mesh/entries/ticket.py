@@ -2,7 +2,7 @@
 
 ::
 
-    TICKET_LIST body = [number, is_withdrawal, rows]          a row is ticket(16) and amount(4)
+    TICKET_LIST body = [number, is_withdrawal, rows, codes]   a row is ticket(16) and amount(4); a code, two ids
     TICKET_LOAD body = [ticket(16), start, amount, card(8), tap_id(16), written(16), write_seq]
     TICKET_ACK body  = [[list_id(8), overdrawn], ...]         overdrawn is a sequence of ticket(16)
 """
@@ -11,7 +11,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import starmap
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.codec import Value, decode_array, encode
@@ -28,6 +29,7 @@ from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
 LIST_ID_BYTES: Final = 8
 """A list is named by this prefix of its entry's id."""
 _ROW: Final = struct.Struct(f">{TICKET_ID_BYTES}sI")
+_CODE: Final = struct.Struct(f">{TICKET_ID_BYTES}s{TICKET_ID_BYTES}s")
 
 TicketAck: TypeAlias = Mapping[bytes, frozenset[bytes]]
 """The lists that a till has, each with the tickets of which that till loaded more than the list leaves."""
@@ -46,9 +48,12 @@ class TicketList:
     """True if the rows lower earlier amounts."""
     amounts: Mapping[bytes, int]
     """All the credit that each ticket has from now on, loaded or not."""
+    codes: Mapping[bytes, bytes] = field(default_factory=dict)
+    """By ticket, the hash of the code that it has from now on. The ticket stays named by that of its first code."""
 
     def encode(self) -> bytes:
-        return encode([self.number, self.is_withdrawal, b"".join(_ROW.pack(*row) for row in self.amounts.items())])
+        rows, codes = starmap(_ROW.pack, self.amounts.items()), starmap(_CODE.pack, self.codes.items())
+        return encode([self.number, self.is_withdrawal, b"".join(rows), b"".join(codes)])
 
 
 class CreditPart(NamedTuple):
@@ -95,13 +100,14 @@ def decode_credit_part(reference: bytes) -> CreditPart:
 def decode_ticket_list(body: bytes) -> TicketList:
     """Decode and validate a TICKET_LIST body, or raise :class:`BadTicketEntry` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
-        case [number, bool(is_withdrawal), bytes(rows)] if (
-            is_int_in(number, 1, UINT32_MAX) and rows and len(rows) % _ROW.size == 0
+        case [number, bool(is_withdrawal), bytes(rows), bytes(pairs)] if (
+            is_int_in(number, 1, UINT32_MAX) and len(rows) % _ROW.size == len(pairs) % _CODE.size == 0
         ):
-            amounts = dict[bytes, int](_ROW.iter_unpack(rows))
-            if len(amounts) * _ROW.size == len(rows) and max(amounts.values()) <= AMOUNT_MINOR_MAX:
-                return TicketList(number, is_withdrawal, amounts)
-    raise BadTicketEntry("a TICKET_LIST body must be [number, is_withdrawal, rows], with one row for each ticket")
+            amounts, codes = dict[bytes, int](_ROW.iter_unpack(rows)), dict[bytes, bytes](_CODE.iter_unpack(pairs))
+            are_unique = (len(amounts) * _ROW.size, len(codes) * _CODE.size) == (len(rows), len(pairs))
+            if are_unique and (rows or pairs) and max(amounts.values(), default=0) <= AMOUNT_MINOR_MAX:
+                return TicketList(number, is_withdrawal, amounts, codes)
+    raise BadTicketEntry("a TICKET_LIST body must be [number, is_withdrawal, rows, codes], with no ticket repeated")
 
 
 def decode_ticket_load(body: bytes) -> TicketLoad:
@@ -145,7 +151,8 @@ def _parse_ack_row(row: Value) -> tuple[bytes, frozenset[bytes]]:
 
 def _show_list(listed: TicketList) -> dict[str, DisplayValue]:
     amounts: dict[str, DisplayValue] = {ticket.hex(): minor for ticket, minor in listed.amounts.items()}
-    return {"number": listed.number, "is_withdrawal": listed.is_withdrawal, "amounts_minor": amounts}
+    codes: dict[str, DisplayValue] = {ticket.hex(): code.hex() for ticket, code in listed.codes.items()}
+    return {"number": listed.number, "is_withdrawal": listed.is_withdrawal, "amounts_minor": amounts, "codes": codes}
 
 
 def _show_load(load: TicketLoad) -> dict[str, DisplayValue]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from mesh.core.kinds import Operation
+from mesh.device.closing import reader_night
 from mesh.entries.ticket import CreditPart
 from mesh.messages import _, sentences
 from mesh.shell.devices.device import Device
@@ -14,8 +15,8 @@ from reader.tap.commands import NewOrder
 from reader.wristbands.ticket_credit import explain_empty, explain_interruption
 
 
-def build_load(device: Device, ticket: bytes | None, name_of: Callable[[bytes], str]) -> NewOrder:
-    """Return the top-up for a ticket, which is None if it is unknown. Raise `RegisterError`."""
+def build_load(device: Device, code: bytes | None, name_of: Callable[[bytes], str]) -> NewOrder:
+    """Return the top-up for a code's hash, which is None if it is unknown. Raise `RegisterError`."""
     views, config = device.views, device.venue.document()
     if config is None or not views.tickets.is_used:
         raise RegisterError(_("this till has no list of ticket credit yet. Let it sync, or ask the office"))
@@ -25,8 +26,12 @@ def build_load(device: Device, ticket: bytes | None, name_of: Callable[[bytes], 
         raise RegisterError(_("the event has ended. The ticket shop refunds credit that was not loaded"))
     if device.history.is_incomplete:
         raise RegisterError(_("this register was restored and still lacks entries. Connect it, then try again"))
-    if ticket is None:
+    if reader_night(views, device.certificate).is_closed:  # The office and other tills count on that.
+        raise RegisterError(_("this register is closed. Open the next night to load ticket credit"))
+    if code is None:
         raise RegisterError(_("this ticket has no credit. If it was just bought, the office must import it first"))
+    if views.tickets.code_of(ticket := views.tickets.ticket_of(code)) != code:
+        raise RegisterError(_("the ticket shop has replaced this ticket. Ask the guest for the newest one"))
     credit = views.tickets.credit(ticket)
     if not (free := credit.next_part()):
         raise RegisterError(explain_empty(credit, config.currency, name_of))

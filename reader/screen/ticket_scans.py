@@ -37,20 +37,20 @@ def readings(words: list[str]) -> Iterator[str]:
 
 
 def find_ticket(views: DeviceViews, words: list[str]) -> bytes | None:
-    """Return the id of the imported ticket that the words of a scan stand for."""
+    """Return the hash of the imported code that the words of a scan stand for."""
     config = views.venue.document()
     if config is None or not views.tickets.is_used:
         return None
     ids = (ticket_id(config.card_id_key, code) for code in readings(words[:2]))
-    return next((ticket for ticket in ids if views.tickets.credit(ticket).list_id), None)
+    return next((code for code in ids if views.tickets.credit(views.tickets.ticket_of(code)).list_id), None)
 
 
 def scanned_words(views: DeviceViews, line: str) -> list[str] | None:
-    """Return the scan in a line, or None for another command. A terminal gets a bare code."""
+    """Return the scan in a line, or None for another command. A terminal gets a code after what was typed."""
     match line.split():
         case [command, *words] if command.lower() == COMMAND:
             return words
-        case [code] if is_ticket_code(code) and find_ticket(views, [code]) is not None:
+        case [*_, code] if is_ticket_code(code) and find_ticket(views, [code]) is not None:
             return [code]
         case _:
             return None

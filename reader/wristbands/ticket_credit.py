@@ -14,10 +14,8 @@ from reader.wristbands.refusal import DeclineReason, TapRefusal
 
 def explain_empty(credit: TicketCredit, currency: Currency, name_of: Callable[[bytes], str]) -> str:
     """Say why a ticket has nothing to load."""
-    if not credit.imported_minor:
-        return _("This ticket's credit was already loaded with its earlier code.")
     if not credit.loads:
-        return _("This ticket's credit was cancelled in the ticket shop, or has moved to a newer ticket.")
+        return _("This ticket's credit was cancelled in the ticket shop.")
     template = _("{amount} was loaded at {till}, {time}, onto wristband {number}.")
     uses = (
         template.format(

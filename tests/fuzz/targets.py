@@ -352,8 +352,8 @@ PLAIN: Final = {
     ),
     "ticket list": Target(
         lambda data: decode_ticket_list(data).encode(),
-        (TicketList(1, False, {bytes(16): 5000, bytes(range(16)): 0}).encode(),),
-        bytes_max=96,
+        (TicketList(1, False, {bytes(16): 5000, bytes(range(16)): 0}, {bytes(16): bytes(range(16))}).encode(),),
+        bytes_max=128,
     ),
     "ticket load": Target(
         lambda data: decode_ticket_load(data).encode(),

@@ -34,6 +34,7 @@ from mesh.entries.reissue_override import ReissueOverride
 from mesh.entries.sighting import encode_sighting
 from mesh.entries.staff import Cashier, StaffList
 from mesh.entries.supplement import Supplement
+from mesh.entries.ticket import TicketList
 from mesh.entries.top_up_credit import TopUpCredit
 from mesh.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
 from mesh.entries.wristband_record import key_id, record_hash
@@ -263,6 +264,7 @@ def tickets():
     scene.load(FIRST, scene.gates[1])
     scene.void(scene.load(SECOND, scene.gates[0]))
     scene.publish({SECOND: 0}, is_withdrawal=True)
+    scene.office.append(Kind.TICKET_LIST, TicketList(3, False, {}, {FIRST: bytes(16)}).encode())
     scene.acknowledge(scene.gates[0])
     return [as_history(scene.venue, scene.logs)]
 

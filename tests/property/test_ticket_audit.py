@@ -75,7 +75,7 @@ def test_audit_tells_posted_voided_and_interrupted_loads_apart():
 def test_audit_ignores_a_list_that_repeats_a_ticket_or_is_not_a_managers():
     scene, row = TicketScene(), FIRST + (10_00).to_bytes(4)
     scene.publish({FIRST: 5_00})
-    scene.office.append(Kind.TICKET_LIST, encode([2, False, row * 2]))
+    scene.office.append(Kind.TICKET_LIST, encode([2, False, row * 2, b""]))
     scene.logs.append(till := LogWriter(scene.gates[0].device, Lane.CONTROL))
     till.append(Kind.TICKET_LIST, TicketList(3, False, {FIRST: 10_00}).encode())
     assert totals(scene) == {"imported": 5_00, "never_loaded": 5_00}

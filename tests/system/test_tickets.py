@@ -187,6 +187,25 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
         assert sum(fields[5] == Kind.TAP for batch in batches for fields in batch.fields) == 1
 
 
+def test_old_and_new_code_at_two_tills_are_a_duplicate_and_a_closed_till_loads_nothing(tmp_path, stack):
+    festival, path, new_code = Festival(tmp_path, stack), tmp_path / "orders.csv", "the-newest-code"
+    north, south = festival.till, festival.bar
+    for secret, till in (("", south), (new_code, north)):
+        path.write_bytes(export(order("PLAIN", "50.00", secret=secret), order("OTHER", "20.00")))
+        festival.at_office("tickets", "import", path, "--product", CREDIT)
+        load_bootstrap_bundle(festival.office, till.directory)
+        till.start()
+    assert "has replaced this ticket" in refusal(north, ticket("PLAIN"))
+    numbers = [tap(south, ticket("PLAIN"), "old"), tap(north, f"topup {new_code}", "new")]  # After half a command.
+    south.program.quit()
+    south.start(peer_option(north.program))
+    assert [load["wristband"] for load in south.program.first("duplicate_credit")["loads"]] == numbers
+    north.request("close", "closed")
+    assert "register is closed" in refusal(north, ticket("OTHER"))
+    north.request("float 100")
+    assert north.tap(ticket("OTHER"), "other")["balance_minor"] == 20_00
+
+
 def syncing(office, till):
     return "--venue", office, "--no-mdns", "--interface", HOST, peer_option(till.program)
 
@@ -201,7 +220,8 @@ def test_commands_of_the_manual_run(tmp_path, stack):
         run_ok(TAPMESH, *words, *(syncing(office, till) if uses_network else ("--venue", office)))
     assert "Ticket credit loads only at: Gate A" in run_ok(TAPMESH, "venue", "show", "--venue", office)
     assert "PLAIN,1," in files["refunds.csv"].read_text("utf-8")
-    assert "none can be loaded twice" in run_ok(TAPMESH, "exposure", "--venue", office, "--zone", "north=2")
+    exposure = run_ok(TAPMESH, "exposure", "--venue", office, "--zone", "north=2")
+    assert "none can be loaded twice" in " ".join(exposure.split())
 
 
 def test_office_page_imports_after_a_choice_of_products_and_a_preview(tmp_path, stack):

@@ -22,7 +22,7 @@ _ROWS_MAX: Final = 50
 _TALLIES: Final = {
     "paid": "Paid credit in this list",
     "added": "To add",
-    "moved": "To move to new codes",
+    "moved": "With a new code",
     "withdrawn": "To withdraw",
     "absent": "Absent from this list, and kept",
 }
@@ -58,7 +58,7 @@ def absent_text(plan: ImportPlan) -> Iterator[str]:
 def imported_text(plan: ImportPlan) -> str:
     if not plan.has_changes:
         return "Nothing has changed, so nothing was signed."
-    signed = f"Signed the changes to {format_count(len(plan.raised) + len(plan.lowered), 'ticket')}."
+    signed = f"Signed the changes to {format_count(len(plan.changed), 'ticket')}."
     if not plan.withdrawn.tickets:
         return signed
     place = option("'tapmesh tickets show'", "this page")
@@ -133,6 +133,8 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
     if unsafe := {one.obstacle for one in books.items if one.fate is Fate.NEVER_LOADED and one.obstacle}:
         amount = money(books.total(Fate.NEVER_LOADED, is_safe=False))
         yield f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}."
+    if books.lacks_orders:
+        yield "Warning: this office does not know the orders of some tickets. Import a complete export again."
     if books.unlisted_minor:
         yield f"Warning: tills have loaded a further {money(books.unlisted_minor)} that no trusted import has."
     if books.unidentified_minor:

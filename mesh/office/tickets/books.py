@@ -71,6 +71,8 @@ class TicketBooks:
     loading_tills: Sequence[str]
     outdated_tills: Sequence[str]
     """The tills in service that have not acknowledged every list."""
+    lacks_orders: bool
+    """True after a restore from a backup that is older than an import."""
 
     def total(self, fate: Fate, *, is_safe: bool | None = None) -> int:
         return sum(one.amount_minor for one in self.items if one.fate is fate and is_safe in {None, not one.obstacle})
@@ -88,7 +90,7 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
 
     return TicketBooks(
         currency=event_config(views).currency,
-        tickets=len({_position(one.ticket, orders) for one in credits_ if one.imported_minor}),
+        tickets=sum(bool(one.imported_minor) for one in credits_),
         imported_minor=sum(one.imported_minor for one in credits_),
         loaded_minor=sum(one.loaded_minor for one in credits_) - unlisted_minor,
         withdrawn_minor=sum(one.withdrawn_minor for one in credits_),
@@ -102,12 +104,8 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
         double_loads=list(map(describe, duplicates)),
         loading_tills=[till.name for till in loading_tills(views)],
         outdated_tills=[name for name, acks in safety.acks if tickets.lists().keys() - acks.keys()],
+        lacks_orders=any(one.list_id and one.ticket not in orders.places for one in credits_),
     )
-
-
-def _position(ticket: bytes, orders: ShopOrders) -> Place | bytes:
-    """Return a value that a ticket's old and new codes share."""
-    return place if all(place := orders.places.get(ticket, Place("", ""))) else ticket
 
 
 def _missing_top_ups_minor(holdings: Holdings) -> int:
@@ -141,7 +139,7 @@ class _RefundSafety:
         if credit.interrupted:
             return "an interrupted tap may have loaded it"
         if fate is Fate.NEVER_LOADED and not self._is_final:
-            return "the closing is not complete" if self._has_ended else "tills can still load it"
+            return "the closing is not complete" if self._has_ended else "the event has not ended"
 
         def unconfirmed(tills: Sequence[tuple[str, dict[bytes, list[bytes]]]]) -> str:
             is_cleared = fate is Fate.WITHDRAWN

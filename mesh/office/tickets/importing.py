@@ -3,18 +3,17 @@
 * Paid credit is published. Credit that was published stays while its order is pending again.
 * Credit is withdrawn if the list has it as cancelled or, without statuses, states a smaller amount. Credit that the
   list merely lacks is *absent*, and is withdrawn only on request.
-* If a position has a new code, the old one keeps what it has loaded, and the new one gets the rest.
+* If a position has a new code, that replaces the old one, and its credit and loads stay as they are.
 * A product stops being credit only together with that request, since its credit would stay behind as absent.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind
@@ -30,7 +29,9 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.spreadsheets.grid import quoted
 from mesh.views.device_views import DeviceViews
 from mesh.views.tickets.credit import TicketCredit
+from mesh.views.tickets.view import TicketsView
 
+_Value = TypeVar("_Value")
 WITHDRAW_ABSENT: Final = option("add --withdraw-absent", "tick 'Withdraw credit that this list lacks'")
 
 
@@ -55,12 +56,14 @@ class ImportPlan:
     raised: dict[bytes, int] = field(default_factory=dict)
     lowered: dict[bytes, int] = field(default_factory=dict)
     """Both are new amounts by ticket."""
+    codes: dict[bytes, bytes] = field(default_factory=dict)
+    """The hashes of new codes by ticket."""
     paid: Tally = field(default_factory=Tally)
     added: Tally = field(default_factory=Tally)
     restored: Tally = field(default_factory=Tally)
     """The part of `added` that an earlier import withdrew."""
     moved: Tally = field(default_factory=Tally)
-    """Credit that passes to its position's new code."""
+    """The credit of the tickets with a new code."""
     withdrawn: Tally = field(default_factory=Tally)
     absent: Tally = field(default_factory=Tally)
     cancelled: dict[bytes, int] = field(default_factory=dict)
@@ -68,15 +71,25 @@ class ImportPlan:
 
     @property
     def has_changes(self) -> bool:
-        return bool(self.raised or self.lowered)
+        return bool(self.changed)
+
+    @property
+    def changed(self) -> set[bytes]:
+        return {*self.raised, *self.lowered, *self.codes}
 
     def entries(self) -> Iterator[tuple[Kind, bytes]]:
-        """Yield withdrawals first, so that no till has a position's old and new code in full after a crash."""
-        for is_withdrawal, amounts in ((True, self.lowered), (False, self.raised)):
-            rows = sorted(amounts.items())
-            for start in range(0, len(rows), TICKET_LIST_ROWS_MAX):
-                part = TicketList(self.number, is_withdrawal, dict(rows[start : start + TICKET_LIST_ROWS_MAX]))
-                yield Kind.TICKET_LIST, part.encode()
+        """Yield withdrawals first, and additions last, because a crash may leave only the first entries."""
+        lists = [
+            *(TicketList(self.number, True, amounts) for amounts in _split(self.lowered)),
+            *(TicketList(self.number, False, {}, codes) for codes in _split(self.codes)),
+            *(TicketList(self.number, False, amounts) for amounts in _split(self.raised)),
+        ]
+        return ((Kind.TICKET_LIST, one.encode()) for one in lists)
+
+
+def _split(by_ticket: Mapping[bytes, _Value]) -> Iterator[dict[bytes, _Value]]:
+    rows = sorted(by_ticket.items())
+    return (dict(rows[start : start + TICKET_LIST_ROWS_MAX]) for start in range(0, len(rows), TICKET_LIST_ROWS_MAX))
 
 
 def import_credit(
@@ -112,19 +125,25 @@ def plan_import(
         raise Refusal(f"{cause}. Update every reader, gateway and settlement service, then ", UseNewestRules())
     chosen = _choose_products(shop, products, orders)
     listed = sum_credit(shop, chosen, config.currency, notes.append)
-    former = _former_codes(listed, orders)
-    replaced = {ticket for tickets in former.values() for ticket in tickets}
+    published = {credit.ticket: orders.correct(credit) for credit in views.tickets.imported()}
+    codes = _identify_tickets(views.tickets, listed, published, orders)
     if dropped := [shop.products[key] for key in sorted((orders.products - chosen) & shop.products.keys())]:
         notes.append(_explain_dropped(dropped, withdraw_absent=withdraw_absent))
-    places = orders.places | {ticket: credit.place for ticket, credit in listed.items()}
+    places = orders.places | {ticket: listed[code].place for ticket, code in codes.items()}
     orders = ShopOrders(places, dict(orders.corrected), chosen | (orders.products - shop.products.keys()))
     names = sorted(shop.products[key] for key in chosen)
     plan = ImportPlan(config.currency, views.tickets.next_number(), orders, names, notes)
-    comparison = _Comparison(views, plan, withdraw_absent=withdraw_absent, is_correction=bool(dropped))
-    for ticket, credit in listed.items():
-        comparison.compare(ticket, credit, former.get(ticket, ()), has_statuses=shop.has_statuses)
-    for ticket in comparison.published.keys() - listed.keys() - replaced:
-        comparison.compare(ticket, None, (), has_statuses=True)
+    comparison = _Comparison(views.tickets, plan, withdraw_absent=withdraw_absent, is_correction=bool(dropped))
+    for ticket, code in codes.items():
+        credit = published.get(ticket) or TicketCredit(ticket)
+        amount_minor = comparison.compare(credit, listed[code], has_statuses=shop.has_statuses)
+        if ticket in published and views.tickets.code_of(ticket) != code:
+            plan.codes[ticket] = code
+            plan.moved.add(amount_minor)
+    for ticket in published.keys() - codes.keys():
+        comparison.compare(published[ticket], ListedCredit(Place("", "")), has_statuses=True)
+    if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):
+        notes.append("Warning: this list brings back codes that were replaced. Is this the newest export?")
     if above := sum(credit.paid_minor > config.caps.top_up_minor for credit in listed.values()):
         cap = config.currency.format(config.caps.top_up_minor)
         notes.append(f"Tickets with more than the top-up limit of {cap} need several scans: {above:,}.")
@@ -151,65 +170,55 @@ def _explain_dropped(products: Sequence[str], *, withdraw_absent: bool) -> str:
     return f"Warning: {names} no longer counts as credit. That part of the withdrawal needs no refund."
 
 
-def _former_codes(listed: Mapping[bytes, ListedCredit], orders: ShopOrders) -> dict[bytes, list[bytes]]:
-    """Return the earlier codes of each listed ticket's position."""
-    unlisted = defaultdict[Place, list[bytes]](list)
-    for ticket, place in orders.places.items():
-        if all(place) and ticket not in listed:
-            unlisted[place].append(ticket)
-    return {ticket: unlisted.pop(credit.place) for ticket, credit in listed.items() if credit.place in unlisted}
+def _identify_tickets(
+    tickets: TicketsView, listed: Mapping[bytes, ListedCredit], published: Collection[bytes], orders: ShopOrders
+) -> dict[bytes, bytes]:
+    """Return the listed codes by ticket. An unknown code belongs to the published ticket at its position, if any."""
+    by_code = {code: tickets.ticket_of(code) for code in listed}
+    unlisted = set(published).difference(by_code.values())
+    by_place = {place: ticket for ticket, place in orders.places.items() if ticket in unlisted and all(place)}
+    codes = {
+        ticket if ticket in published else by_place.get(listed[code].place, ticket): code
+        for code, ticket in by_code.items()
+    }
+    if len(codes) < len(listed):
+        raise BadShopList("the list has both the old and the new code of a ticket. Use only the newest export")
+    return codes
 
 
+@dataclass(frozen=True, slots=True)
 class _Comparison:
-    """Adds the changes of one position after another to a plan."""
+    """Adds the changes of one ticket after another to a plan."""
 
-    def __init__(self, views: DeviceViews, plan: ImportPlan, *, withdraw_absent: bool, is_correction: bool) -> None:
-        self._tickets, self._plan, self._corrected = views.tickets, plan, plan.orders.corrected
-        self._withdraw_absent, self._is_correction = withdraw_absent, is_correction
-        self.published = {credit.ticket: plan.orders.correct(credit) for credit in views.tickets.imported()}
+    tickets: TicketsView
+    plan: ImportPlan
+    withdraw_absent: bool
+    is_correction: bool
+    """True if a product no longer counts as credit."""
 
-    def compare(
-        self, ticket: bytes, listed: ListedCredit | None, former: Sequence[bytes], *, has_statuses: bool
-    ) -> None:
-        plan, listed = self._plan, listed or ListedCredit(Place("", ""))
-        known = {one: self.published.get(one) or TicketCredit(one) for one in (*former, ticket)}
-        before_minor = sum(credit.amount_minor for credit in known.values())
-        most_minor = sum(credit.imported_minor for credit in known.values())
+    def compare(self, credit: TicketCredit, listed: ListedCredit, *, has_statuses: bool) -> int:
+        """Return the ticket's new amount."""
+        plan, ticket, before_minor = self.plan, credit.ticket, credit.amount_minor
         after_minor = max(listed.paid_minor, min(before_minor, listed.paid_minor + listed.unpaid_minor))
-        unlisted_minor = most_minor - listed.paid_minor - listed.unpaid_minor - listed.cancelled_minor
+        unlisted_minor = credit.imported_minor - listed.paid_minor - listed.unpaid_minor - listed.cancelled_minor
         absent_minor = max(0, min(before_minor - after_minor, unlisted_minor)) if has_statuses else 0
-        if not self._withdraw_absent:
+        if not self.withdraw_absent:
             plan.absent.add(absent_minor)
             after_minor += absent_minor
         plan.paid.add(listed.paid_minor)
         plan.added.add(after_minor - before_minor)
-        plan.restored.add(min(after_minor, most_minor) - before_minor)
-        if after_minor < before_minor:
-            loaded_minor = min(before_minor, sum(self._tickets.credit(one).loaded_minor for one in known))
+        plan.restored.add(min(after_minor, credit.imported_minor) - before_minor)
+        if after_minor > before_minor:
+            plan.raised[ticket] = after_minor
+        elif after_minor < before_minor:
+            plan.lowered[ticket] = after_minor
+            loaded_minor = min(before_minor, self.tickets.credit(ticket).loaded_minor)
             plan.withdrawn.add(before_minor - max(after_minor, loaded_minor))
             if loaded_minor > after_minor:
                 plan.cancelled[ticket] = loaded_minor - after_minor
-        if self._is_correction and most_minor > (real_minor := listed.paid_minor + listed.cancelled_minor):
-            self._corrected[ticket] = real_minor
-        for old in former:
-            after_minor -= self._split(known[old], known[ticket], after_minor)
-        self._change(known[ticket], after_minor)
-
-    def _split(self, old: TicketCredit, new: TicketCredit, amount_minor: int) -> int:
-        """Leave an old code the part of a position's credit that it has loaded, and return that."""
-        kept_minor = min(amount_minor, self._tickets.credit(old.ticket).loaded_minor)
-        if moved_minor := min(amount_minor, old.amount_minor) - kept_minor:
-            giver = old if moved_minor > 0 else new  # An old code takes back what it loaded before the news came.
-            self._corrected[giver.ticket] = max(0, giver.imported_minor - abs(moved_minor))
-            self._plan.moved.add(moved_minor)
-        if kept_minor and not new.list_id:
-            self._plan.raised[new.ticket] = 0  # Even without credit, tills should know the code.
-        self._change(old, kept_minor)
-        return kept_minor
-
-    def _change(self, credit: TicketCredit, amount_minor: int) -> None:
-        if credit.ticket in self._corrected:
-            self._corrected[credit.ticket] = max(self._corrected[credit.ticket], amount_minor)
-        if amount_minor != credit.amount_minor:
-            changes = self._plan.raised if amount_minor > credit.amount_minor else self._plan.lowered
-            changes[credit.ticket] = amount_minor
+        corrected = plan.orders.corrected
+        if self.is_correction and unlisted_minor > 0:
+            corrected[ticket] = listed.paid_minor + listed.cancelled_minor
+        if ticket in corrected:
+            corrected[ticket] = max(corrected[ticket], after_minor)
+        return after_minor

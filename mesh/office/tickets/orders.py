@@ -21,7 +21,7 @@ _VERSION: Final = 1
 class ShopOrders:
     places: dict[bytes, Place] = field(default_factory=dict)
     corrected: dict[bytes, int] = field(default_factory=dict)
-    """What counts as imported for the tickets whose credit moved to another code, or came from a wrong product."""
+    """What counts as imported for the tickets that had credit from a wrong product."""
     products: frozenset[str] = frozenset()
     """The products that count as credit."""
 

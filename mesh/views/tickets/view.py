@@ -55,6 +55,8 @@ class TicketsView:
         """The tickets of the lists that lower amounts."""
         self._amounts = PackedRows(tables.open("ticket amounts"), ">16s8sI")
         """(ticket, list id, amount)."""
+        self._codes = PackedRows(tables.open("ticket codes"), ">16s8s16s16s")
+        """(key, list id, ticket, code), with both the ticket and its new code as keys."""
         self._loads = PackedRows(tables.open("ticket loads"), ">16sIi8s16s16sIQ16sI16s")
         """The fields of a `SignedLoad`, with those of its body first."""
         self._by_card = PackedRows(tables.open("tickets by wristband"), ">8s16s")
@@ -74,6 +76,7 @@ class TicketsView:
         if Role.MANAGER in roles:
             self._lists[list_id] = PublishedList(listed.number, log_id, seq, entry_id)
             self._amounts.add((ticket, list_id, minor) for ticket, minor in listed.amounts.items())
+            self._codes.add((key, list_id, *pair) for pair in listed.codes.items() for key in pair)
             if listed.is_withdrawal:
                 self._withdrawals[list_id] = sorted(listed.amounts)
 
@@ -125,6 +128,14 @@ class TicketsView:
         """Return the lists that a till has acknowledged, each with the tickets that it had overdrawn."""
         return self._acks.get(encode_serial(serial)) or {}
 
+    def ticket_of(self, code: bytes) -> bytes:
+        """Return the ticket that has or had the code with this hash."""
+        return self._latest_code(code)[0]
+
+    def code_of(self, ticket: bytes) -> bytes:
+        """Return the hash of the ticket's valid code."""
+        return self._latest_code(ticket)[1]
+
     def credit(self, ticket: bytes) -> TicketCredit:
         """Return the state of a ticket, which is empty if it is unknown."""
         return self._with_loads(self._as_imported(ticket, self._amounts.find(ticket), self._trusted_list))
@@ -158,6 +169,10 @@ class TicketsView:
         rows = self._loads.find(ticket)
         loads = (SignedLoad(TicketLoad(*row[:_BODY_FIELDS]), *row[_BODY_FIELDS:]) for row in rows)
         return sorted(loads, key=lambda load: load[1:])
+
+    def _latest_code(self, key: bytes) -> tuple[bytes, bytes]:
+        rows = ((self._trusted_list(list_id), ticket, code) for _, list_id, ticket, code in self._codes.find(key))
+        return max(((found.number, ticket, code) for found, ticket, code in rows if found), default=(0, key, key))[1:]
 
     def _trusted_list(self, list_id: bytes) -> PublishedList | None:
         published = self._lists[list_id]

@@ -1,6 +1,5 @@
 import pytest
 
-from mesh.core.currency import Currency
 from mesh.core.ticket_code import ticket_id
 from mesh.device.coverage import Coverage
 from mesh.entries.rules import RULES_TICKETS
@@ -11,7 +10,6 @@ from mesh.office.tickets.importing import Tally, plan_import
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import read_shop_list
 from mesh.views.wristbands.number import wristband_number
-from reader.wristbands.ticket_credit import explain_empty
 from tests.support.histories.tickets import KEY, TicketScene
 from tests.support.ticket_shop import CREDIT, code_of, export, order
 
@@ -104,44 +102,36 @@ def test_older_export_warns_that_it_restores_withdrawn_credit():
     assert shop.read(export(order("ANNAS", "50.00"))).restored == Tally(1, 5000)
 
 
-def test_new_code_gets_only_what_the_old_one_has_not_loaded():
+def test_new_code_replaces_the_old_one_and_keeps_its_loads():
     shop, codes = Shop(), ("annas-new-code", "berts-new-code")
     shop.load(ANNA, shop.gates[0])
     data = export(order("ANNAS", "50.00", "15.00", secret=codes[0]), order("BERTS", "20.00", "10.00", secret=codes[1]))
-    plan = shop.read(data)
-    assert shop.amounts(ANNA, BERT, *(ticket_id(KEY, code) for code in codes)) == [5000, 0, 1500, 3000]
-    assert (plan.added, plan.moved, plan.withdrawn, plan.absent) == (Tally(1, 1500), Tally(1, 3000), Tally(), Tally())
+    plan, tickets = shop.read(data), shop.holdings().views.tickets
+    hashes = [ticket_id(KEY, code) for code in codes]
+    assert (list(map(tickets.ticket_of, hashes)), list(map(tickets.code_of, (ANNA, BERT)))) == ([ANNA, BERT], hashes)
+    assert shop.credit(ANNA).next_part() == range(5000, 6500)
+    assert (plan.added, plan.moved, plan.withdrawn, plan.absent) == (Tally(1, 1500), Tally(2, 9500), Tally(), Tally())
     assert not shop.read(data).has_changes
-    assert shop.items(Fate.WITHDRAWN) == shop.items(Fate.CANCELLED) == []
     books = read_books(shop.holdings(), shop.orders)
     assert (books.tickets, books.imported_minor, books.withdrawn_minor) == (2, 9500, 0)
 
 
-def test_old_code_that_was_loaded_offline_takes_the_credit_back():
-    shop, data = Shop(), export(order("ANNAS", "50.00", secret="annas-new-code"))
-    offline = shop.load(ANNA, shop.gates[0], is_torn=True)
-    shop.read(data)
-    shop.commit(offline)
-    shop.read(data)
-    assert shop.amounts(ANNA, ticket_id(KEY, "annas-new-code")) == [5000, 0]
-    assert read_books(shop.holdings(), shop.orders).imported_minor == 8000
-
-
-def test_older_export_does_not_offer_a_refund_of_what_the_new_code_loaded():
+def test_older_export_brings_the_old_code_back_with_a_warning():
     shop = Shop()
     shop.read(export(order("ANNAS", "50.00", secret="annas-new-code")))
-    shop.load(ticket_id(KEY, "annas-new-code"), shop.gates[0])
-    assert not shop.read(export(order("ANNAS", "50.00"))).has_changes
-    assert shop.items(Fate.WITHDRAWN) == []
+    assert "newest export" in shop.read(export(order("ANNAS", "50.00"))).notes[-1]
+    assert (shop.holdings().views.tickets.code_of(ANNA), shop.items(Fate.WITHDRAWN)) == (ANNA, [])
+    with pytest.raises(LocalError, match="both the old and the new code"):
+        shop.read(f"code,credit\n{code_of('ANNAS')},50\nannas-new-code,50".encode())
 
 
-def test_tills_learn_a_new_code_whose_credit_is_used():
-    shop = Shop()
-    shop.load(ANNA, shop.gates[0])
-    shop.read(data := export(order("ANNAS", "50.00", secret="annas-new-code")))
-    credit = shop.credit(ticket_id(KEY, "annas-new-code"))
-    assert credit.list_id and "earlier code" in explain_empty(credit, Currency("EUR", 2), str)
-    assert not shop.read(data).has_changes
+def test_office_without_its_orders_asks_for_an_import_which_restores_them():
+    shop, data = Shop(), export(order("ANNAS", "50.00", secret="annas-new-code"), order("BERTS", "20.00", "10.00"))
+    shop.read(data)
+    shop.orders = ShopOrders()
+    assert read_books(shop.holdings(), shop.orders).lacks_orders
+    assert not shop.read(data, [CREDIT]).has_changes
+    assert not read_books(shop.holdings(), shop.orders).lacks_orders
 
 
 def test_cancellation_that_comes_with_a_new_code_is_listed_for_refund():
