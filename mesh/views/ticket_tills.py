@@ -8,7 +8,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Role
 from mesh.views.device_views import DeviceViews
-from mesh.views.night.undelivered import open_bars
+from mesh.views.night.nights import current_night, find_nights
 from mesh.views.tickets.credit import SignedLoad
 from mesh.views.wristbands.replacements import with_predecessors
 
@@ -56,10 +56,14 @@ def may_have_unseen_duplicate(views: DeviceViews, card: bytes, balance_minor: in
 
 
 def _is_only_load(views: DeviceViews, load: SignedLoad, tills: Iterable[DeviceCertificate]) -> bool:
-    """Return True if the ledger has the load, or if every other till has closed or been heard from since."""
+    """Return True if the ledger has the load, or if every other till has been heard from or has closed since."""
     if views.receipts.covers(load.log_id, load.seq):
         return True
     heard = {log.device.serial for log in views.heartbeats.logs() if log.time_ms > load.time_ms}
     heard.update(views.trust.author(log_id) or 0 for log_id in (load.log_id, *views.own_logs))
-    silent = {till.serial for till in tills} - heard
-    return not silent or silent.isdisjoint(bar.serial for bar in open_bars(views))
+    if not (silent := {till.serial for till in tills} - heard):
+        return True
+    nights = find_nights(views)
+    parts = (part for night in nights for part in night.devices)
+    silent -= {part.device.serial for part in parts if part.close and part.close.time_ms > load.time_ms}
+    return silent.isdisjoint(part.device.serial for part in current_night(nights).devices if not part.write_off)

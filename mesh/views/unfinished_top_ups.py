@@ -39,6 +39,7 @@ def unfinished_top_ups(views: DeviceViews, *, with_posted: bool = False) -> Iter
     for tap_id, one in sorted(listed_top_ups(views).items()):
         bodies = [signed.body for signed in cards.account(one.tap.card).adjustments]
         is_finished = cards.is_tap_aborted(tap_id) or any(txn.tap_id == tap_id for txn, _ in cards.taps(one.tap.card))
+        is_finished |= views.tickets.is_load_over(one.tap.card, tap_id)  # Its ticket has the credit back.
         is_in_gap = any(posts_top_up_of(body, one.till.serial) for body in bodies)
         if not (is_finished or is_in_gap) and (with_posted or all(body.subject != tap_id for body in bodies)):
             yield one

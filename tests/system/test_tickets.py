@@ -206,6 +206,30 @@ def test_old_and_new_code_at_two_tills_are_a_duplicate_and_a_closed_till_loads_n
     assert north.tap(ticket("OTHER"), "other")["balance_minor"] == 20_00
 
 
+def test_closing_offers_no_overwritten_load_and_an_earlier_close_allows_no_cash(tmp_path, stack):
+    festival = Festival(tmp_path, stack)
+    north, south = festival.till, festival.bar
+    import_export(festival)
+    for till in (north, south):
+        load_bootstrap_bundle(festival.office, till.directory)
+        till.start(festival.peer)
+    tap(north, "topup 5", "torn")
+    tear(north, ticket("PLAIN"), "torn", 50)
+    north.request("cancel")
+    north.request("kept")
+    tap(south, "sale 1", "torn")
+    for till in (north, south):
+        festival.close(till)
+    festival.wait_until_complete()
+    assert "Interrupted" not in festival.at_office("adjust", "missing-taps", "--dry-run")
+
+    north.program.quit()
+    north.start()
+    tap(north, "topup 1", "late")  # This reopens the night, as it could at the other till.
+    tap(north, ticket("TWICE"), "late")
+    assert north.tap("payout", "late")["reason"] == "ticket_unconfirmed"
+
+
 def syncing(office, till):
     return "--venue", office, "--no-mdns", "--interface", HOST, peer_option(till.program)
 

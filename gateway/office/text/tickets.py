@@ -133,6 +133,8 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
     if unsafe := {one.obstacle for one in books.items if one.fate is Fate.NEVER_LOADED and one.obstacle}:
         amount = money(books.total(Fate.NEVER_LOADED, is_safe=False))
         yield f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}."
+    if books.total(Fate.NEVER_LOADED, is_safe=True):
+        yield "Before you refund, switch off any till that is offline: it may not know that the event has ended."
     if books.lacks_orders:
         yield "Warning: this office does not know the orders of some tickets. Import a complete export again."
     if books.unlisted_minor:

@@ -104,7 +104,7 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
         double_loads=list(map(describe, duplicates)),
         loading_tills=[till.name for till in loading_tills(views)],
         outdated_tills=[name for name, acks in safety.acks if tickets.lists().keys() - acks.keys()],
-        lacks_orders=any(one.list_id and one.ticket not in orders.places for one in credits_),
+        lacks_orders=any(one.amount_minor and one.ticket not in orders.places for one in credits_),
     )
 
 

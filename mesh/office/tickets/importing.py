@@ -140,7 +140,10 @@ def plan_import(
         if ticket in published and views.tickets.code_of(ticket) != code:
             plan.codes[ticket] = code
             plan.moved.add(amount_minor)
-    for ticket in published.keys() - codes.keys():
+    absent = {ticket for ticket in published.keys() - codes.keys() if published[ticket].amount_minor}
+    if absent and plan.raised.keys() - published.keys():
+        notes.append(_explain_unmatched(absent <= places.keys(), withdraw_absent=withdraw_absent))
+    for ticket in absent:
         comparison.compare(published[ticket], ListedCredit(Place("", "")), has_statuses=True)
     if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):
         notes.append("Warning: this list brings back codes that were replaced. Is this the newest export?")
@@ -168,6 +171,15 @@ def _explain_dropped(products: Sequence[str], *, withdraw_absent: bool) -> str:
         remedy = ". If it was a mistake, take a complete export and "
         raise Refusal(cause, remedy, WITHDRAW_ABSENT, ". Nothing was imported")
     return f"Warning: {names} no longer counts as credit. That part of the withdrawal needs no refund."
+
+
+def _explain_unmatched(knows_orders: bool, *, withdraw_absent: bool) -> str:
+    """A new ticket could be an absent one with another code, whose credit would then load twice."""
+    if not (knows_orders or withdraw_absent):
+        cause = "this office does not know the orders of some absent tickets, so it cannot tell which have a new code"
+        remedy = ". First import an earlier export that has them. Without one, take a complete export and "
+        raise Refusal(cause, remedy, WITHDRAW_ABSENT, ". Nothing was imported")
+    return "Warning: this list has new tickets, and lacks earlier ones. If they are the same, their credit loads again."
 
 
 def _identify_tickets(

@@ -171,7 +171,7 @@ def _read_rows(
             raise BadShopList(f"{sheet.place(line)}: {problem}")
         is_valid = is_ticket_code(code) and not _SHORTENED.fullmatch(code)
         is_valid = is_valid and not sheet.source.problem(line, cells, indexes[0])
-        if is_valid and code in f"{order} {position}":
+        if is_valid and code.lower() in f"{order} {position}".lower():
             problem = "its order or position contains the ticket code, which must not be stored. Delete that column"
             raise BadShopList(f"{sheet.place(line)}: {problem}")
         short += is_valid and len(code) < _GUESSABLE_CHARS

@@ -157,6 +157,11 @@ class TicketsView:
         """Return the tickets that a till began to load onto this wristband."""
         return [ticket for _, ticket in self._by_card.find(card)]
 
+    def is_load_over(self, card: bytes, tap_id: bytes) -> bool:
+        """Return True if this tap is a load that was written, or whose place on the wristband another tap took."""
+        loads = (load.body for ticket in self.tickets_of(card) for load in self.signed_loads(ticket))
+        return any(load.tap_id == tap_id and self._is_counter_used(load) for load in loads)
+
     def repeated_tickets_of(self, card: bytes) -> list[bytes]:
         """Like :meth:`tickets_of`, but quickly empty unless the wristband may have a duplicate."""
         return self.tickets_of(card) if card in self._repeated else []
@@ -224,11 +229,12 @@ class TicketsView:
         body, cards = load.body, self.cards
         if not self._trust.counts(load.log_id, load.seq, load.entry_id) or cards.is_tap_aborted(body.tap_id):
             return False
-        if any(_decides(one.body, body) for one in cards.account(body.card).adjustments):
-            return False
-        # Its own tap is untrusted, or another tap has taken its place on the wristband.
-        records = (written for tap, written in cards.taps(body.card) if tap.operation != MOVED_AWAY)
-        return all(decode_record(written).seq != body.write_seq for written in records)
+        is_decided = any(_decides(one.body, body) for one in cards.account(body.card).adjustments)
+        return not (is_decided or self._is_counter_used(body))
+
+    def _is_counter_used(self, load: TicketLoad) -> bool:
+        records = (written for tap, written in self.cards.taps(load.card) if tap.operation != MOVED_AWAY)
+        return any(decode_record(written).seq == load.write_seq for written in records)
 
 
 def _decides(adjustment: ManagerAdjustment, load: TicketLoad) -> bool:

@@ -195,3 +195,16 @@ def test_orders_are_saved_and_a_damaged_file_is_named(tmp_path):
     (tmp_path / "tickets/orders.json").write_text("[]")
     with pytest.raises(LocalError, match="import a full export again"):
         load_orders(tmp_path)
+
+
+def test_office_without_its_orders_does_not_take_a_new_code_for_a_new_ticket():
+    shop, data = Shop(), export(order("ANNAS", "50.00", secret="annas-new-code"))
+    shop.orders = ShopOrders()
+    with pytest.raises(LocalError, match="First import an earlier export"):
+        shop.read(data, [CREDIT])
+    shop.read(export(order("ANNAS", "50.00")), [CREDIT])
+    assert (shop.read(data).added, shop.amounts()) == (Tally(), [5000, 3000])
+
+
+def test_new_ticket_beside_an_absent_one_is_a_warning():
+    assert "their credit loads again" in Shop().read(export(order("SPLIT", "50.00"))).notes[-1]
