@@ -37,7 +37,7 @@ def test_mutant_names_an_existing_scenario_or_explains_why_not(path: Path) -> No
         assert len(where.removeprefix(OUT_OF_SCOPE).split()) > 4
         return
     scenario, *besides = where.split(", ")
-    assert scenario in {"shell", "people", "nights", "payouts", "books", *list_packaged()}
+    assert scenario in {"shell", "people", "nights", "payouts", "books", "tickets", *list_packaged()}
     assert set(besides) <= (SHELL if scenario == "shell" else NAMES)
 
 
