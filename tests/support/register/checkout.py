@@ -31,6 +31,7 @@ from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.replication.trust import TrustView
 from mesh.views.register.card_refunds import CardRefundsView
 from mesh.views.register.vouchers import Redemption, VouchersView
+from mesh.views.tickets.credit import TicketCredit
 from mesh.views.wristbands.caps import TillTotals
 from mesh.views.wristbands.standing import WristbandStanding
 from mesh.views.wristbands.view import WristbandsView
@@ -401,6 +402,9 @@ class _FakeVenue:
 
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
         return self._bar.backing
+
+    def ticket_credit(self, ticket):
+        return TicketCredit(ticket, 700, 700)
 
     def till_totals(self) -> Mapping[int, TillTotals]:
         return self._bar.signed

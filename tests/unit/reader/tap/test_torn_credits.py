@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from mesh.core.kinds import Operation
+from mesh.entries.ticket import CreditPart
 from mesh.views.wristbands.number import wristband_number
 from reader.card import read_card
 from reader.display.lines import format_line
-from reader.tap.events import TapNotice
+from reader.orders.intent import Basket
+from reader.tap.events import Arm, TapNotice
 from reader.tap.phases import Idle
 from reader.wristbands.authorisation import DeclineReason
 from tests.support.register.checkout import EUR, greens, notices, reds
@@ -107,6 +109,23 @@ def test_torn_void_and_top_up_reach_the_account_of_a_replaced_wristband(world, b
         assert notices(bar.tick()) == [notice]
         bar.served()
         assert balance(bar, chip) == owed_minor and not bar.stored and not bar.tick()
+
+
+@scenario
+def test_torn_ticket_load_reaches_a_replaced_wristband_unless_another_tap_took_its_place(world, bar):
+    till = world.counter("till")
+    for spent_minor, notice in ((0, TapNotice.COUNTS_AS_PAID), (500, TapNotice.EARLIER_ORDER_NOT_CHARGED)):
+        chip, tap_id = world.chip(2000), spent_minor.to_bytes(16, "little")
+        bar.happens(Arm(Basket(Operation.TOP_UP, 700, tap_id, credit=CreditPart(tap_id, 0))))
+        bar.hold(chip.clone(), away_after_write=True)
+        bar.cancel()
+        if spent_minor:
+            till.sale(spent_minor)
+            till.hold(chip)
+        reissue(world, till, chip, 2000 - spent_minor)
+        till.hold(world.chip(0))
+        assert notices(bar.tick()) == [notice]
+        assert world.view.account(chip.card).balance_minor == (0 if spent_minor else 700)
 
 
 def cancel_top_up(bar, chip, **trouble):
