@@ -12,6 +12,7 @@ from mesh.spreadsheets.columns import words_of
 from mesh.spreadsheets.grid import quoted
 
 DASHES: Final = "-\u2010\u2011\u2012\u2013\u2014\u2212"
+_SHORTENED: Final = re.compile(r"[0-9][.,][0-9]+E\+?[0-9]+", re.IGNORECASE)
 _VALUE_CHARS_MAX: Final = 64
 _AMBIGUOUS: Final = re.compile(r"[1-9][0-9]{0,2}[.,][0-9]{3}")
 _NUMBER: Final = re.compile(
@@ -102,6 +103,11 @@ def _symbols(code: str) -> re.Pattern[str]:
 def is_unusual_amount(text: str) -> bool:
     """Return True for the notations of :func:`parse_amount` that the user should confirm: `free` and `2 50`."""
     return words_of(text) in _FREE or re.search(r"[0-9] [0-9]{2}(?![0-9])", text) is not None
+
+
+def is_shortened_number(text: str) -> bool:
+    """Return True for a long number that a spreadsheet has rewritten in scientific notation, losing digits."""
+    return _SHORTENED.fullmatch(text) is not None
 
 
 def is_blank(text: str) -> bool:

@@ -9,18 +9,13 @@ from mesh.core.device_name import folded_name
 from mesh.core.kinds import Role
 from mesh.views.device_views import DeviceViews
 from mesh.views.night.nights import current_night, find_nights
+from mesh.views.night.undelivered import is_in_service
 from mesh.views.tickets.credit import SignedLoad
 from mesh.views.wristbands.replacements import with_predecessors
 
 
 def tills_in_service(views: DeviceViews) -> list[DeviceCertificate]:
-    return [
-        one
-        for one in views.devices.all()
-        if Role.TILL in one.roles
-        and one.serial not in views.trust.revocations
-        and not views.closes.is_retired(one.serial)
-    ]
+    return [one for one in views.devices.all() if Role.TILL in one.roles and is_in_service(views, one)]
 
 
 def chosen_names(views: DeviceViews) -> list[str]:

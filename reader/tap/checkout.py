@@ -33,7 +33,6 @@ from mesh.entries.supplement import Supplement
 from mesh.entries.tap_body import AbortBody
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import decode_record, key_id, record_hash
-from mesh.views.tickets.credit import TicketCredit
 from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import ValidWristband, record_of, seal
 from reader.orders.giveaways import giveaway_drafts, giveaway_of
@@ -229,10 +228,7 @@ class Checkout:
         venue, device = self._venue, AuthorisingDevice(self._identity.roles, self._key_id)
         lookups = (venue.name_of, venue.account_of, self._storage_obstacle, venue.voucher_uses)
         of_intents = self._standing_after, self._usable_after
-        return TapContext(self._now_us(), venue.terms(), device, *lookups, *of_intents, self._ticket_credit)
-
-    def _ticket_credit(self, ticket: bytes) -> TicketCredit:
-        return self._venue.ticket_credit(ticket)
+        return TapContext(self._now_us(), venue.terms(), device, *lookups, *of_intents, venue.ticket_credit)
 
     def _usable_after(self, intent: Intent) -> int:
         read = record_of(intent.witness) if intent.witness else None

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from mesh.core.currency import Currency
+from mesh.formatting.labels import format_local_minute
 from mesh.messages import _, sentences
 from mesh.views.tickets.credit import TicketCredit
 from mesh.views.wristbands.number import wristband_number
-from reader.orders.local_time import format_local_time
 from reader.wristbands.refusal import DeclineReason, TapRefusal
 
 
@@ -21,7 +21,7 @@ def explain_empty(credit: TicketCredit, currency: Currency, name_of: Callable[[b
         template.format(
             amount=currency.format(load.body.amount_minor),
             till=name_of(load.log_id),
-            time=format_local_time(load.time_ms).rpartition(":")[0],
+            time=format_local_minute(load.time_ms),
             number=wristband_number(load.body.card),
         )
         for load in credit.loads[-2:]
@@ -32,7 +32,7 @@ def explain_empty(credit: TicketCredit, currency: Currency, name_of: Callable[[b
 def explain_interruption(credit: TicketCredit, name_of: Callable[[bytes], str]) -> str:
     load = credit.interrupted[0]
     text = _("Loading this ticket was interrupted at {till}, {time}. Tap wristband {number}, or send the guest there.")
-    time = format_local_time(load.time_ms).rpartition(":")[0]
+    time = format_local_minute(load.time_ms)
     return text.format(till=name_of(load.log_id), time=time, number=wristband_number(load.body.card))
 
 

@@ -19,11 +19,9 @@ from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.core.csv_export import encode_csv
 from mesh.limits import TICKET_FILE_BYTES_MAX
-from mesh.office.manager import manager_holdings
-from mesh.office.tickets.books import TicketBooks, read_books
+from mesh.office.tickets.books import TicketBooks, load_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
-from mesh.office.tickets.orders import load_orders
 from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.venue import read_config
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
@@ -90,8 +88,7 @@ def import_command(
 
 def _read_books(venue: Path) -> TicketBooks:
     open_authority(venue / AUTHORITY_DIRECTORY)
-    with manager_holdings(venue) as holdings:
-        return read_books(holdings, load_orders(venue))
+    return load_books(venue)
 
 
 @tickets.command()
@@ -127,5 +124,5 @@ def export(file: Path, venue: Path, *, cancelled: bool, decimal_comma: bool) -> 
 )
 @signing_options
 def charge(keep: str, **options: Any) -> None:
-    """Take back the credit that was loaded twice. What was already spent is the venue's loss."""
+    """Deduct the credit that was loaded twice. What was already spent is the venue's loss."""
     sign_plan(partial(plan_charges, keep=keep), **options)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import secrets
 from functools import partial
 from itertools import islice
-from pathlib import Path
 from typing import Final
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
@@ -14,8 +13,7 @@ from gateway.office.text import tickets as text
 from mesh.core.csv_export import encode_csv
 from mesh.errors import LocalError
 from mesh.limits import TICKET_FILE_BYTES_MAX
-from mesh.office.manager import manager_holdings
-from mesh.office.tickets.books import TicketBooks, read_books
+from mesh.office.tickets.books import TicketBooks, load_books, read_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
 from mesh.office.tickets.orders import load_orders
@@ -26,12 +24,6 @@ TICKETS_SHOWN_AT_ONCE_MAX: Final = 2000
 """More of them could take over a second to add up, which then needs a button and a progress page."""
 
 routes = Routes()
-
-
-def _read_books(venue: Path) -> TicketBooks:
-    """Use a snapshot of its own, because a large event takes long enough to hold up the other pages."""
-    with manager_holdings(venue) as holdings:
-        return read_books(holdings, load_orders(venue))
 
 
 def _books_page(books: TicketBooks) -> Page:
@@ -49,13 +41,13 @@ def tickets(visit: Visit) -> Page:
 
 @routes.action("/tickets/books", "Adding up the credit")
 def add_up(form: Submission) -> Page:
-    return _books_page(_read_books(form.venue))
+    return _books_page(load_books(form.venue))
 
 
 @routes.page("/tickets/refunds.csv")
 def refunds(visit: Visit) -> Download:
     cancelled, decimal_comma = (bool(visit.query.get(name)) for name in ("cancelled", "decimal_comma"))
-    content = encode_csv(text.refund_rows(_read_books(visit.venue), cancelled=cancelled), decimal_comma=decimal_comma)
+    content = encode_csv(text.refund_rows(load_books(visit.venue), cancelled=cancelled), decimal_comma=decimal_comma)
     return Download(f"{'cancelled' if cancelled else 'never-loaded'}-credit.csv", "text/csv; charset=utf-8", content)
 
 

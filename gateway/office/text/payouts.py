@@ -57,7 +57,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Check your bank statement, then use 'tapmesh payouts confirm' or ", CancelRun().phrase("'cancel'"), "."
     ),
     Hold.RESERVED: "Sync that till. If it is lost and did not pay, see 'tapmesh venue release --help'.",
-    Hold.DUPLICATE_CREDIT: advise("To take the duplicate back, ", ChargeDuplicates(), "."),
+    Hold.DUPLICATE_CREDIT: advise("To deduct the duplicate, ", ChargeDuplicates(), "."),
     Hold.OVERDRAWN: "The next run pays what is left.",
     ClaimHold.COMPETING: ListClaims().phrase("See '{} --competing', then use 'tapmesh payouts choose'.", "Choose one."),
     ClaimHold.UNKNOWN_WRISTBAND: ListClaims().offer("Sync the office, or reject the claim."),

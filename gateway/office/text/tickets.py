@@ -34,7 +34,7 @@ def plan_tables(plan: ImportPlan) -> Iterator[Table]:
     rows = [(label, f"{one.tickets:,}", money(one.amount_minor)) for label, one in tallies.items()]
     shown = [row for index, row in enumerate(rows) if index < 2 or row[1] != "0"]
     yield Table(f"Credit from {', '.join(plan.products) or 'every row'}", 1, [("", "Tickets", "Amount"), *shown])
-    cancelled = sorted((_name(plan.orders.places.get(one), one), money(minor)) for one, minor in plan.cancelled.items())
+    cancelled = sorted((_name(plan.orders.place_of(one), one), money(minor)) for one, minor in plan.cancelled.items())
     yield from _table("Cancelled, but already loaded", 1, ("Ticket", "Amount"), cancelled)
 
 
@@ -67,8 +67,7 @@ def imported_text(plan: ImportPlan) -> str:
 
 def plan_document(plan: ImportPlan) -> dict[str, Any]:
     cancelled = [
-        _place_fields(plan.orders.places.get(one), one) | {"amount_minor": minor}
-        for one, minor in plan.cancelled.items()
+        _place_fields(plan.orders.place_of(one), one) | {"amount_minor": minor} for one, minor in plan.cancelled.items()
     ]
     tallies = {name: asdict(getattr(plan, name)) for name in (*_TALLIES, "restored")}
     return {
@@ -92,7 +91,7 @@ def books_tables(books: TicketBooks) -> Iterator[Table]:
     if books.duplicate_minor:
         amounts = {
             "  Held back, not charged yet": books.open_minor,
-            "+ Taken back": books.duplicate_minor - books.open_minor - books.lost_minor,
+            "+ Deducted": books.duplicate_minor - books.open_minor - books.lost_minor,
             "+ Lost": books.lost_minor,
             "= Loaded twice": books.duplicate_minor,
         }
@@ -204,10 +203,10 @@ def _verdict(item: ShopItem) -> str:
     return f"no: {item.obstacle}" if item.obstacle else "yes"
 
 
-def _name(place: Place | None, ticket: bytes) -> str:
-    order = "-".join(filter(None, place or ()))
+def _name(place: Place, ticket: bytes) -> str:
+    order = "-".join(filter(None, place))
     return f"{order} ({ticket_number(ticket)})" if order else ticket_number(ticket)
 
 
-def _place_fields(place: Place | None, ticket: bytes) -> dict[str, Any]:
-    return {**(place or Place("", ""))._asdict(), "ticket": ticket_number(ticket)}
+def _place_fields(place: Place, ticket: bytes) -> dict[str, Any]:
+    return {**place._asdict(), "ticket": ticket_number(ticket)}

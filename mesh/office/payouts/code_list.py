@@ -13,6 +13,7 @@ from mesh.spreadsheets.grid import BadSheet, Note
 from mesh.spreadsheets.number_format import SPREADSHEET_DIGITS
 from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
 from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
+from mesh.spreadsheets.values import is_shortened_number
 
 _COLUMNS: Final = ("uid", "code")
 _UID_BYTES: Final = 7
@@ -20,7 +21,6 @@ _MANUFACTURERS: Final = (0x04, 0x02)
 """The first byte of the UID of every supported chip, and of an emulated one. It reveals the byte order."""
 _CODE_CHARS: Final = range(1, 65)
 _ROUNDED_ROWS_MIN: Final = 4
-_SHORTENED: Final = re.compile(r"[0-9][.,][0-9]+E\+?[0-9]+", re.IGNORECASE)
 _PADDING: Final = re.compile("(?<=^.{14})0+$")
 _NOTATIONS: Final[dict[str, Callable[[str], bytes]]] = {
     "hexadecimal": lambda digits: int(digits, 16).to_bytes(_UID_BYTES, "big"),
@@ -64,7 +64,7 @@ def _read_rows(sheet: Sheet, rows: dict[int, dict[str, str]], notation: str) -> 
     codes, uids, problems = dict[bytes, str](), dict[str, bytes](), dict[int, str]()
     for line, row in rows.items():
         uid, code = _read_uid(_uid_digits(row["uid"]), notation), normalise_printed_code(row["code"])
-        if any(map(_SHORTENED.fullmatch, row.values())):
+        if any(map(is_shortened_number, row.values())):
             problem = "a spreadsheet has shortened a number: use the supplier's original file"
         elif uid is None:
             problem = f"expected the whole {_UID_BYTES}-byte UID of an NXP chip, such as 04A1B2C3D4E580"

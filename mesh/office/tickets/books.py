@@ -1,17 +1,19 @@
-"""What became of the imported credit, and which of it can be refunded in the shop. No I/O."""
+"""What became of the imported credit, and which of it can be refunded in the shop."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from pathlib import Path
 from typing import NamedTuple
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
+from mesh.office.manager import manager_holdings
 from mesh.office.payouts.planning import event_config
-from mesh.office.tickets.orders import ShopOrders
+from mesh.office.tickets.orders import ShopOrders, load_orders
 from mesh.office.tickets.shop_list import Place
 from mesh.views.night.holdings import Holdings
 from mesh.views.night.nights import find_nights
@@ -78,15 +80,22 @@ class TicketBooks:
         return sum(one.amount_minor for one in self.items if one.fate is fate and is_safe in {None, not one.obstacle})
 
 
+def load_books(venue: Path) -> TicketBooks:
+    """Read the books from a snapshot of their own. At a large event, this blocks for many seconds."""
+    with manager_holdings(venue) as holdings:
+        return read_books(holdings, load_orders(venue))
+
+
 def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
     views, tickets, safety = holdings.views, holdings.views.tickets, _RefundSafety(holdings)
     credits_, duplicates = list(map(orders.correct, tickets.all())), list(all_duplicates(tickets))
+    list_ids = tickets.lists().keys()
     unlisted_minor = sum(max(0, one.loaded_minor - one.imported_minor) for one in credits_)
 
     def describe(duplicate: Duplicate) -> DoubleLoad:
         ticket = duplicate.load.body.ticket
         loads = [(holdings.geneses[load.log_id].certificate.name, load) for load in tickets.credit(ticket).loads]
-        return DoubleLoad(orders.places.get(ticket, Place("", "")), duplicate, loads)
+        return DoubleLoad(orders.place_of(ticket), duplicate, loads)
 
     return TicketBooks(
         currency=event_config(views).currency,
@@ -103,7 +112,7 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
         items=sorted(item for credit in credits_ for item in _shop_items(credit, orders, safety)),
         double_loads=list(map(describe, duplicates)),
         loading_tills=[till.name for till in loading_tills(views)],
-        outdated_tills=[name for name, acks in safety.acks if tickets.lists().keys() - acks.keys()],
+        outdated_tills=[name for name, acks in safety.acks if list_ids - acks.keys()],
         lacks_orders=any(one.amount_minor and one.ticket not in orders.places for one in credits_),
     )
 
@@ -162,5 +171,5 @@ def _shop_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety)
     }
     for fate, amount_minor in amounts.items():
         if amount_minor:
-            place = orders.places.get(credit.ticket, Place("", ""))
+            place = orders.place_of(credit.ticket)
             yield ShopItem(place, credit.ticket, fate, amount_minor, safety.obstacle(credit, fate))

@@ -1,4 +1,4 @@
-"""Draft the adjustments that take duplicate credit back. What a wristband no longer has is the venue's loss."""
+"""Draft the adjustments that deduct duplicate credit. What a wristband no longer has is the venue's loss."""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ class ImportPlan:
 
     @property
     def has_changes(self) -> bool:
-        return bool(self.changed)
+        return bool(self.raised or self.lowered or self.codes)
 
     @property
     def changed(self) -> set[bytes]:

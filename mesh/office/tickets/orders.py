@@ -25,6 +25,10 @@ class ShopOrders:
     products: frozenset[str] = frozenset()
     """The products that count as credit."""
 
+    def place_of(self, ticket: bytes) -> Place:
+        """Return an empty place if the ticket's is unknown."""
+        return self.places.get(ticket, Place("", ""))
+
     def correct(self, credit: TicketCredit) -> TicketCredit:
         """Return a ticket's state without the part of its withdrawals that the shop has no reason to refund."""
         if (corrected_minor := self.corrected.get(credit.ticket)) is None:

@@ -22,13 +22,12 @@ from mesh.spreadsheets.columns import match_columns, words_of
 from mesh.spreadsheets.grid import BadSheet, Note, cell_at, quoted
 from mesh.spreadsheets.sections import total_subject
 from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, find_table, format_problems
-from mesh.spreadsheets.values import is_blank, parse_amount, parse_flag
+from mesh.spreadsheets.values import is_blank, is_shortened_number, parse_amount, parse_flag
 
 _REQUIRED: Final = ("ticket code", "credit")
 _OPTIONAL: Final = ("order", "position", "add-on to", "shop product", "product id", "status", "blocked")
 _ESCAPED: Final = re.compile(r"'(?=[-+=@%|])")
 """The apostrophe with which exports keep a spreadsheet from evaluating a code."""
-_SHORTENED: Final = re.compile(r"[0-9][.,][0-9]+E\+[0-9]+")
 _DIGIT: Final = re.compile("[0-9]")
 _GUESSABLE_CHARS: Final = 12
 _HINT: Final = "From pretix, export 'Order data' as a workbook, or its 'Order positions' as CSV"
@@ -169,7 +168,7 @@ def _read_rows(
             continue
         if problem := sheet.misfit(cells) if len(cells) > len(sheet.names) else None:
             raise BadShopList(f"{sheet.place(line)}: {problem}")
-        is_valid = is_ticket_code(code) and not _SHORTENED.fullmatch(code)
+        is_valid = is_ticket_code(code) and not is_shortened_number(code)
         is_valid = is_valid and not sheet.source.problem(line, cells, indexes[0])
         if is_valid and code.lower() in f"{order} {position}".lower():
             problem = "its order or position contains the ticket code, which must not be stored. Delete that column"

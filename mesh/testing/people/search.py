@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from pathlib import Path
@@ -94,6 +94,16 @@ class Outcome:
         return "\n".join([*(f"  {line}" for line in self.story), *map(str, self.violations)])
 
 
+@contextmanager
+def noting_story(story: list[str]) -> Iterator[None]:
+    """Add the story so far to any exception, as a note."""
+    try:
+        yield
+    except Exception as error:
+        error.add_note(str(Outcome(story, [])))
+        raise
+
+
 def draw_history(seed: int) -> History:
     rng = random.Random(f"people {seed}")
     tills, bars = rng.choice(((1, 1), (2, 0), (2, 0), (2, 1)))
@@ -129,13 +139,10 @@ def run_history(history: History) -> Outcome:
     ):
         evening = Evening(venue, history.seed)
         evening.story.append(f"Seed {history.seed}; {history.layout}")
-        try:
+        with noting_story(evening.story):
             for step in history.steps:
                 evening.run(step)
             return Outcome(evening.story, list(close_evening(evening, history.remedy)))
-        except Exception as error:
-            error.add_note(str(Outcome(evening.story, [])))
-            raise
 
 
 def shrink(history: History, assertion: IntEnum, run: Callable[[History], Outcome] = run_history) -> History:

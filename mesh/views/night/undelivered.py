@@ -52,14 +52,13 @@ def unlinked_devices(views: DeviceViews) -> set[str]:
     return {device.name for device, heartbeat in _last_heartbeats(views).items() if not heartbeat.links}
 
 
+def is_in_service(views: DeviceViews, device: DeviceCertificate) -> bool:
+    return not (device.serial in views.trust.revocations or views.closes.is_retired(device.serial))
+
+
 def find_gateways(views: DeviceViews) -> list[DeviceCertificate]:
     """Return the gateways in service, by name. One that was never heard is a spare, unless there is no other."""
-    gateways = [
-        one
-        for one in views.devices.all()
-        if Role.GATEWAY in one.roles
-        and not (one.serial in views.trust.revocations or views.closes.is_retired(one.serial))
-    ]
+    gateways = [one for one in views.devices.all() if Role.GATEWAY in one.roles and is_in_service(views, one)]
     heard = _last_heartbeats(views)
     return [gateway for gateway in gateways if gateway in heard] or gateways
 
@@ -134,7 +133,7 @@ def open_bars(views: DeviceViews, reopening: Collection[int] = ()) -> list[Devic
     """Return the bars in service that have not closed the newest night, or whose serial is in `reopening`, by name."""
     parts = (part for part in current_night(find_nights(views)).devices if not part.write_off)
     bars = (part.device for part in parts if not part.close or part.device.serial in reopening)
-    return [bar for bar in bars if not (bar.serial in views.trust.revocations or views.closes.is_retired(bar.serial))]
+    return [bar for bar in bars if is_in_service(views, bar)]
 
 
 def _count_by_zone(bars: Iterable[DeviceCertificate], zones: Mapping[int, str]) -> Counter[str | None]:

@@ -13,7 +13,7 @@ from mesh.testing.people import search
 from mesh.testing.people.books.closing import Closing
 from mesh.testing.people.books.festival import Festival
 from mesh.testing.people.evening import Step
-from mesh.testing.people.search import History, Outcome, draw_steps
+from mesh.testing.people.search import History, Outcome, draw_steps, noting_story
 from mesh.testing.people.venue import TILL_CAP, Layout, Venue
 from mesh.testing.virtual.signatures import cheap_signatures
 
@@ -59,13 +59,10 @@ def run_history(history: History) -> Outcome:
         closing(Venue(history.layout, history.seed, Path(directory))) as venue,
     ):
         festival = Festival(venue, history.seed)
-        try:
+        with noting_story(festival.story):
             for step in history.steps:
                 festival.run(step)
             violations = [*festival.violations, *Closing(festival, history.seed, Path(directory)).run()]
-        except Exception as error:
-            error.add_note(str(Outcome(festival.story, [])))
-            raise
         counts = {"affordable purchases": festival.purchases, "of those, declined": festival.declined}
         return Outcome(festival.story, violations, counts)
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from mesh.testing.people.nights.event import Event, Step
 from mesh.testing.people.nights.site import Site
-from mesh.testing.people.search import Outcome
+from mesh.testing.people.search import Outcome, noting_story
 from mesh.testing.virtual.signatures import cheap_signatures
 
 _Themes = dict[str, tuple[str, ...]]
@@ -103,14 +103,11 @@ def run_history(history: History) -> Outcome:
         site.story.append(
             f"Seed {history.seed}; releases: {', '.join(history.releases)}" + "; a spare" * history.has_spare
         )
-        try:
+        with noting_story(site.story):
             for step in history.steps:
                 event.run(step)
                 if site.violations:
                     break
-        except Exception as error:
-            error.add_note(str(Outcome(site.story, [])))
-            raise
         return Outcome(site.story, site.violations)
 
 

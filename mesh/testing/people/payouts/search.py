@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.testing.people.payouts.aftermath import Aftermath, PayoutStep
-from mesh.testing.people.search import Outcome
+from mesh.testing.people.search import Outcome, noting_story
 from mesh.testing.people.venue import Layout, Venue
 from mesh.testing.virtual.signatures import cheap_signatures
 
@@ -83,13 +83,10 @@ def run_history(history: History) -> Outcome:
         closing(Venue(LAYOUT, history.seed, Path(directory))) as venue,
     ):
         aftermath = Aftermath(venue, history.seed, Path(directory))
-        try:
+        with noting_story(aftermath.story):
             for step in history.steps:
                 aftermath.run(step)
             return Outcome(aftermath.story, list(aftermath.finish()))
-        except Exception as error:
-            error.add_note(str(Outcome(aftermath.story, [])))
-            raise
 
 
 def shrink(history: History, assertion: IntEnum) -> History:

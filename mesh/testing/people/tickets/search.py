@@ -12,7 +12,7 @@ from typing import Final
 
 from mesh.testing.people import search
 from mesh.testing.people.evening import Step
-from mesh.testing.people.search import AMOUNTS, History, Outcome, draw_steps
+from mesh.testing.people.search import AMOUNTS, History, Outcome, draw_steps, noting_story
 from mesh.testing.people.tickets.closing import TicketClosing
 from mesh.testing.people.tickets.festival import TicketFestival
 from mesh.testing.people.venue import TILL_CAP, Layout, Venue
@@ -56,13 +56,10 @@ def draw_history(seed: int) -> History:
 
 def play(festival: TicketFestival, history: History, directory: Path) -> Outcome:
     """Play a history. An exception carries the story so far as a note."""
-    try:
+    with noting_story(festival.story):
         for step in history.steps:
             festival.run(step)
         violations = [*festival.violations, *TicketClosing(festival, history.seed, directory).run()]
-    except Exception as error:
-        error.add_note(str(Outcome(festival.story, [])))
-        raise
     counts = {
         "loads": sum(len(order.knew) for order in festival.orders),
         "duplicates": len(festival.shop.books().double_loads),
