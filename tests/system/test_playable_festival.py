@@ -5,7 +5,7 @@ import json
 import random
 import re
 from collections import Counter
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -54,8 +54,8 @@ def served(forked_modules, monkeypatch):
 
     with ThreadPoolExecutor() as threads:
         running = threads.submit(trio.run, serve)
-        eventually(lambda: started.done() or (running.done() and running.result()))
-        address, token, nursery = started.result()
+        wait((started, running), return_when=FIRST_COMPLETED)  # Each step of the start has its own timeout and error.
+        address, token, nursery = (started if started.done() else running).result()
         yield server, address
         if not running.done():
             token.run_sync_soon(nursery.cancel_scope.cancel)

@@ -6,6 +6,7 @@ import tempfile
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any, Final, NamedTuple, NoReturn
@@ -79,7 +80,16 @@ class Festival:
             await reader.expect(event("drawer"), "its drawer is open", since=await reader.send_line("float 150"))
             self.tasks.start_soon(self.crowd.queue_at, counter)
         self.tasks.start_soon(self._observe, Observer(self.programs.site, with_courier=is_scripted))
-        await self.until(lambda: all(self.observed.is_linked(*link) for link in LINKS), "the devices to connect")
+        for link in LINKS:
+            await self.until(partial(self._has_linked, link), f"{link[0]} to connect to {link[1]}")
+
+    def _has_linked(self, link: tuple[str, str]) -> bool:
+        for child in self.programs.children.values():
+            if child.process.returncode is not None:
+                raise DemoFailed(
+                    f"{child.name} stopped at the start: {child.errors.decode('utf-8', 'replace').strip()}"
+                )
+        return self.observed.is_linked(*link)
 
     async def until(self, condition: Callable[[], bool], description: str) -> None:
         """Wait for an observation, begun after this call, for which `condition` holds. Raises `DemoFailed`."""
