@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment play demo test test-full coverage durations check check-js bench pictures soak mutants requirements package lock clean
+.PHONY: help environment play demo test test-full coverage durations check check-js docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -56,6 +56,12 @@ check: environment ## Lint, formatting, types, import rules, and the names and f
 check-js: ## Lint and formatting of JavaScript; needs npm
 	@npm ci --prefix tools/javascript --ignore-scripts --no-audit --no-fund --silent
 	tools/javascript/node_modules/.bin/biome ci --error-on-warnings --no-errors-on-unmatched
+
+docs: environment ## Build the manual as a site with offline search, in build/manual; fails on a broken link
+	@$(BIN)/python -m tools.manual.site
+
+reference: environment ## Generate docs/reference from the commands, settings, metrics and alert rules
+	@$(BIN)/python -m tools.manual.reference
 
 bench: environment ## Measure replication between two processes; docs/PERFORMANCE.md lists the other benchmarks
 	@$(BIN)/tapmesh bench sync $(or $(ARGS),--entries 200000 --logs 50)

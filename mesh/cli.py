@@ -123,5 +123,5 @@ def main() -> None:
       tapmesh venue enrol "Bar A" --role reader --venue ./event --device ./bar-a
       tapmesh reader run --dir ./bar-a --device usb
 
-    'tapmesh COMMAND --help' has options and examples. docs/OPERATING.md covers a whole event.
+    'tapmesh COMMAND --help' has options and examples. The manual begins at docs/README.md.
     """

@@ -17,6 +17,7 @@ from typing import Final
 from packaging.version import Version
 
 from tools.environment import LIBRARIES_LOCK, TREE
+from tools.manual.site import build_site
 from tools.version import SOURCES, source_version
 from tools.wheels import GLIBC_MINOR, TIMESTAMP, BuildFailed, Target, fetch_wheels, read_lock, run_pip, runtime_pins
 
@@ -26,7 +27,7 @@ PIP_LOCK: Final = "requirements-pip.lock"
 CACHE: Final = TREE / "build" / "wheels"
 
 _DOCUMENTS: Final = ("README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE")
-_DIRECTORIES: Final = {"": "packaging/archive", "systemd": "packaging/systemd", "docs": "docs"}
+_DIRECTORIES: Final = {"": TREE / "packaging/archive", "systemd": TREE / "packaging/systemd"}
 
 
 def list_files(path: Path) -> list[Path]:
@@ -58,9 +59,9 @@ def build_project_wheel(version: str, directory: Path) -> Path:
 
 def collect_contents(version: str, architecture: str, pythons: Sequence[str], project: Path) -> dict[str, bytes]:
     """Return the archive's files by name."""
-    files = {name: TREE / name for name in _DOCUMENTS}
-    for name, source in _DIRECTORIES.items():
-        files |= {str(name / file.relative_to(TREE / source)): file for file in list_files(TREE / source)}
+    files = {"LICENSE": TREE / "LICENSE"}
+    for name, source in {**_DIRECTORIES, "manual": build_site()}.items():
+        files |= {str(name / file.relative_to(source)): file for file in list_files(source)}
     contents = {"RELEASE": f"{version} {architecture} 2.{GLIBC_MINOR}\n".encode()}
     pins = read_lock(TREE / LIBRARIES_LOCK)
     for python in pythons:

@@ -27,5 +27,5 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      - run: make check check-js
+      - run: make check check-js docs
       - run: make test

@@ -31,7 +31,11 @@ tests:
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: warning, instance: gate, upstream: "https://ledger:7443"}
-            exp_annotations: {summary: "Entries on gate are waiting for https://ledger:7443"}
+            exp_annotations:
+              summary: "Entries on gate are waiting for https://ledger:7443"
+              description: >-
+                An entry has waited over 30 s. 'tapmesh status' on that device gives the last error. Sales continue,
+                and nothing is lost. Raise the threshold for an intermittent uplink.
       - {alertname: TapmeshBacklog, eval_time: 3m}
 
   - name: a gateway without a ledger
@@ -44,7 +48,11 @@ tests:
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: warning, instance: gate, code: no_ledger}
-            exp_annotations: {summary: "gate has found no ledger"}
+            exp_annotations:
+              summary: "gate has found no ledger"
+              description: >-
+                Start the settlement service, or give its address with 'tapmesh venue edit --ledger'. Sales continue,
+                and nothing is lost.
 
   - name: rejections, silence and fiscal delays
     interval: 1m

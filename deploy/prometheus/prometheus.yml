@@ -1,5 +1,5 @@
 # Scrapes tapmesh programs and evaluates their alert rules: prometheus --config.file=prometheus.yml
-# docs/operating/monitoring.md describes the metrics and what to do about each alert.
+# See docs/operating/monitoring.md.
 global:
   scrape_interval: 10s
   scrape_timeout: 5s

@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode
 
 import trio
 
+from gateway.office import manual
 from gateway.office.access import Access
 from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form
 from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
@@ -56,6 +57,7 @@ class OfficeServer:
         self._office, self._routes, self._access = office, routes, access
         self._jobs = Jobs(office, nursery)
         self._uploading = trio.Semaphore(2)
+        self._manual = manual.Manual(manual.DIRECTORIES)
         self._files: dict[str, Response] = {}
         for package, names in _FILES.items():
             self._files |= load_files(package, {f"/{name}": name for name in names})
@@ -88,6 +90,8 @@ class OfficeServer:
                 return self._refuse(HTTPStatus.BAD_REQUEST, str(error))
         if request.path in self._files:
             return self._files[request.path]
+        if request.path.startswith(manual.PREFIX):
+            return self._manual.response(request.path) or self._refuse(HTTPStatus.NOT_FOUND, "there is no such page")
         if not self._access.is_signed_in(request):
             return self._sign_in_page()
         if request.path == "/job":
@@ -171,8 +175,10 @@ class OfficeServer:
         office, job = self._office, self._jobs.get(request.query.get("job", ""))
         query = urlencode({name: value for name, value in request.query.items() if name != "job"})
         synced_at = office.sync.synced_at if visit.shown is None else visit.shown.synced_at
+        here = here or request.path + (f"?{query}" if query else "")
         frame = {
-            "here": here or request.path + (f"?{query}" if query else ""),
+            "here": here,
+            "help": self._manual.link(here.partition("?")[0]),
             "form_token": self._access.new_form_token,
             "has_navigation": self._detour("/") is None,
             "duration": format_duration,
@@ -195,7 +201,8 @@ class OfficeServer:
     def _public_page(self, status: int, template: str, message: str) -> Response:
         """Render a page that says nothing about the event."""
         context = {"message": message, "config": None, "has_navigation": False, "done": None, "failed": None}
-        return Response(status, _HTML, render(self._office, template, context).encode(), headers=HEADERS)
+        html = render(self._office, template, {**context, "help": self._manual.link("/sign-in")})
+        return Response(status, _HTML, html.encode(), headers=HEADERS)
 
 
 def _redirect(address: str, **query: str) -> Response:

@@ -79,7 +79,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "courier": (
         "tapmesh courier run --dir ./phone --zone north",
         "walk south                               (type this in a rehearsal with --separate-zones)",
-        "tapmesh courier poster /etc/hostapd/wlan0.conf --out poster.html",
+        "tapmesh courier poster /etc/hostapd/couriers0.conf --out poster.html",
     ),
     "device": (
         "tapmesh device request --dir ./bar-a --name 'Bar A'",

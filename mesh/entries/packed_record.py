@@ -1,6 +1,6 @@
 """The compact wristband record for small chips: 16 bytes and an 8-byte MAC, short enough to write during a tap.
 
-The layout is big-endian and fills six 4-byte pages (docs/CHIPS.md has the timings)::
+The layout is big-endian and fills six 4-byte pages (docs/spec/chips.md has the timings)::
 
     0b10 and period(6 bits)  taps(1) seq(2) balance(3) offline_spent(3) reader(2) parent(4)  mac(8)
 

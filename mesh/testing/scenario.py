@@ -101,7 +101,7 @@ class Fault(Enum):
 
 
 class OperatorAction(Enum):
-    """An operator action from docs/OPERATING.md, by its name in a scenario."""
+    """An operator action from the manual, by its name in a scenario."""
 
     REVOKE_DEVICE = "revoke_device"
     ROTATE_BUNDLE_KEY = "rotate_bundle_key"

@@ -13,7 +13,7 @@ The unit of writing is a 4-byte page. Page addresses follow the data sheet (NXP,
 | 2B-2C | 85-86 | E5-E6 | password and password acknowledge (PACK): write-only |
 
 Phones write from page 04 and reach a slot only after 96 bytes, where the password stops them. Reads are unprotected.
-The password is sent in clear, so it prevents accidents but does not stop an attacker with a sniffer (docs/CHIPS.md).
+The password is sent in clear, so it prevents accidents but not an attacker with a sniffer (docs/spec/chips.md).
 
 AUTHLIM stays 0, because an attempt limit would let anyone lock a stranger's wristband permanently. Without a limit,
 trying half of the 2**32 passwords takes about three months of continuous contact.

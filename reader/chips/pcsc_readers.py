@@ -1,6 +1,6 @@
 """What differs between PC/SC readers: slot names, the wrapping of NTAG21x commands, and the buzzer. No I/O of its own.
 
-ISO-DEP APDUs pass through every reader unchanged. docs/operating/nfc-readers.md says what is known about each model.
+ISO-DEP APDUs pass through every reader unchanged. docs/spec/chips.md says what is known about each model.
 """
 
 from __future__ import annotations

@@ -73,7 +73,7 @@ def plan(plan_file: Path | None, plot: Path | None, *, example: bool, in_json: b
       tapmesh plan --zone main=18 --zone forest=6 --zone gate=2 --gateway gate --network main,gate \\
         --outage main=6m/40m --courier main,forest,gate:20m --plot plan.svg
 
-    The figures come from a Monte Carlo model, not from the real programs. docs/PLANNING.md lists its assumptions.
+    The figures come from a Monte Carlo model, not from the real programs. docs/spec/planning.md lists its assumptions.
     """
     if example:
         click.echo(EXAMPLE, nl=False)

@@ -17,7 +17,7 @@ A stolen till's top-ups are credited to the accounts, so other tills pay them ou
 device is in no account, and is paid out only while a till cannot reach the settlement service for an online check.
 Deposits that a forged balance paid can be returned for cash at any register. They are part of `sales`, not of `cash`.
 
-The chip type determines which devices can forge records, but not the size of the loss (docs/CHIPS.md).
+The chip type determines which devices can forge records, but not the size of the loss (docs/spec/chips.md).
 """
 
 from __future__ import annotations

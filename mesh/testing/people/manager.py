@@ -1,4 +1,4 @@
-"""The office's remedies in docs/operating/guests.md and recovery.md, through the production code of each command.
+"""The office's remedies in the manual, through the production code of each command.
 
 The manager learns from the guest, and so from the ground truth, which taps were the guest's own.
 """

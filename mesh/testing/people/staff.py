@@ -1,4 +1,4 @@
-"""The tills' remedies in docs/operating/guests.md, through the production code of each command."""
+"""The tills' remedies in the manual, through the production code of each command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The actions of the operator's manual (docs/OPERATING.md) as simulated events.
+"""The actions of the operator's manual as simulated events.
 
 Each action is a coroutine that starts at a random time in the safety phase, so actions overlap with each other and with
 faults. It returns False if the venue has nothing to apply it to.

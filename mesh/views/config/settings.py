@@ -1,7 +1,7 @@
 """The declarations of the venue's settings. Those of the limits are in :mod:`mesh.office.limits`.
 
 A `Setting` yields the stored field, its validation, the option of `tapmesh venue edit`, the form field, the row of
-`tapmesh venue show` and the row in docs/operating/settings.md. CONTRIBUTING.md says how to add one.
+`tapmesh venue show` and the row in docs/reference/settings.md. CONTRIBUTING.md says how to add one.
 """
 
 from dataclasses import dataclass

@@ -32,6 +32,7 @@ class Archive:
         names = (directory / "wheels" / f"{PYTHON}.txt").read_text(encoding="ascii").split()
         self._wheels = [directory / "wheels" / name for name in names]
         (self._pip,) = (directory / "wheels").glob("pip-*.whl")
+        self._manual = directory / "manual"
         # Two builds can have the same version number.
         self._build_id = f"{hashlib.sha256((directory / 'SHA256SUMS').read_bytes()).hexdigest()} {PYTHON}\n"
 
@@ -47,7 +48,8 @@ class Archive:
 
     def require_space(self, directory: Path) -> None:
         # Bytecode and partly filled blocks add about half.
-        needed = sum(map(_unpacked_bytes, self._wheels)) * 3 // 2 + RESERVE_BYTES
+        manual_bytes = sum(path.stat().st_size for path in self._manual.rglob("*"))
+        needed = (sum(map(_unpacked_bytes, self._wheels)) + manual_bytes) * 3 // 2 + RESERVE_BYTES
         existing = next(path for path in (directory, *directory.parents) if path.exists())
         free = shutil.disk_usage(existing).free
         if free < needed:
@@ -57,12 +59,14 @@ class Archive:
             )
 
     def install_into(self, environment: Path) -> None:
-        """Create a virtual environment with bytecode, check it, and flush it to disk."""
+        """Create a virtual environment with bytecode and the manual, check it, and flush it to disk."""
         venv.create(environment, symlinks=True)  # Without ensurepip, which Debian packages separately.
         pip = [f"{environment}/bin/python", "-I", f"{self._pip}/pip", "--isolated", "--disable-pip-version-check"]
         options = ["--quiet", "--no-index", "--no-deps", "--no-cache-dir", "--compile", "--root-user-action=ignore"]
         run("install the libraries", *pip, "install", *options, *self._wheels)
         _check_imports(environment)
+        # The modes of files on a stick mean nothing.
+        run("copy the manual", "cp", "-R", "--no-preserve=mode", self._manual, environment / "share/tapmesh")
         (environment / "build-id").write_text(self._build_id, encoding="ascii")
         run("write the files to disk", "sync", "--file-system", environment)
 

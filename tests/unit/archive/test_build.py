@@ -47,7 +47,8 @@ def test_archive_is_complete_and_locked(tmp_path, arch, python):
         files = {member.name.partition("/")[2]: archive.extractfile(member).read() for member in archive}
     digests = {name: hashlib.sha256(data).hexdigest() for name, data in files.items() if name != "SHA256SUMS"}
     assert files["SHA256SUMS"].decode().splitlines() == [f"{digests[name]}  {name}" for name in sorted(digests)]
-    assert {"install", "installer/main.py", "systemd/tapmesh-reader@.service", "docs/pictures/office.png"} < set(files)
+    assert {"install", "installer/main.py", "systemd/tapmesh-reader@.service"} < set(files)
+    assert {"manual/index.html", "manual/searchindex.js", "manual/_images/office.png"} < set(files)
 
     pins = {pin.name: pin for pin in runtime_pins(PINS, Target(arch, python))}
     wheels = {parse_wheel_filename(name)[0]: name for name in files[f"wheels/python{python}.txt"].decode().split()}

@@ -1,4 +1,4 @@
-"""The chip timing model, checked against the data sheets, the air time budget and docs/CHIPS.md."""
+"""The chip timing model, checked against the data sheets, the air time budget and docs/spec/chips.md."""
 
 from __future__ import annotations
 

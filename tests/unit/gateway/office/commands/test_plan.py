@@ -1,4 +1,4 @@
-"""`tapmesh plan`: the example file, option overrides, error messages and agreement with docs/PLANNING.md."""
+"""`tapmesh plan`: the example file, option overrides, error messages and agreement with docs/spec/planning.md."""
 
 import io
 import json

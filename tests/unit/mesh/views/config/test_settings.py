@@ -12,18 +12,12 @@ from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFi
 from mesh.views.config.document import VenueConfig
 from mesh.views.config.setting_types import FLAG, Setting
 from mesh.views.config.settings import FISCAL
-from tools import settings_reference
 
 RELEASED_TAIL = """
     card_mac_key rules card_key_id fiscal cash_rounding_minor seller_name seller_address siret vat_number courier_zones
     confirm_top_up_minor guest_page override_pin chip_key_ids keyed_wristbands keyed_only keyed_in_bulk
     key_generation_sent key_generation ledger device_zones
 """
-
-
-def test_reference_is_up_to_date():
-    written = settings_reference.PAGE.read_text(encoding="utf-8")
-    assert written == settings_reference.render(), "run 'python -m tools.settings_reference'"
 
 
 @pytest.mark.parametrize(

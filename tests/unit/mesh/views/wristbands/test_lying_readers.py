@@ -1,4 +1,4 @@
-"""The damage that dishonest readers can do, alone or colluding, and how revocation ends it (docs/CHIPS.md)."""
+"""The damage that dishonest readers can do, alone or colluding, and how revocation ends it (docs/spec/chips.md)."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""The manual's tooling: `reference` generates pages from the code, and `site` builds all pages with Sphinx."""

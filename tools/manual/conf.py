@@ -1,0 +1,19 @@
+"""Sphinx's configuration. The site must work from a USB stick, so it loads nothing from a server."""
+
+from tools.version import SERIES
+
+project = "tapmesh"
+release = SERIES
+root_doc = "docs/README"
+extensions = ["myst_parser", "tools.manual.plain_markdown"]
+
+myst_heading_anchors = 4
+highlight_language = "none"
+smartquotes = False  # They would turn the dashes of an option into one.
+
+html_theme = "furo"
+html_title = f"tapmesh {release}"
+html_copy_source = False
+html_use_index = False
+html_show_copyright = False
+html_show_search_summary = False  # A page that is opened as a file cannot fetch another.

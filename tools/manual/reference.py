@@ -1,0 +1,33 @@
+"""`make reference`: write docs/reference from the code. The pages are committed, and a test keeps them current."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Final
+
+from tools.environment import TREE
+from tools.manual import commands, monitoring, settings
+
+DIRECTORY: Final = TREE / "docs" / "reference"
+
+
+def render() -> dict[Path, str]:
+    return {
+        DIRECTORY / "settings.md": settings.render(),
+        DIRECTORY / "metrics.md": monitoring.render_metrics(),
+        DIRECTORY / "alerts.md": monitoring.render_alerts(),
+        **{DIRECTORY / "commands" / name: text for name, text in commands.render().items()},
+    }
+
+
+def main() -> None:
+    pages = render()
+    shutil.rmtree(DIRECTORY, ignore_errors=True)
+    for path, text in pages.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text, encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()
