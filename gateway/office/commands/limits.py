@@ -8,23 +8,21 @@ from typing import Any
 import click
 
 from gateway.office.text.settings import limit_lines
+from mesh.commands.default_venue import default_venue
 from mesh.commands.options import DIRECTORY, track_venue
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.venue_settings import setting_options
 from mesh.core.currency import Currency, currency_of
-from mesh.errors import LocalError
 from mesh.office.limits import LIMITS, change_limits
 from mesh.office.planning.plan import format_length, parse_length
 from mesh.office.planning.profile import SpendingProfile, suggest
 from mesh.office.venue import read_config
 
 
-class NoVenue(LocalError):
-    """Neither `--venue` nor `--suggest` was given."""
-
-
 @click.command("limits")
-@click.option("--venue", type=DIRECTORY, callback=track_venue, help="Event directory created by 'venue init'.")
+@click.option(
+    "--venue", type=DIRECTORY, callback=track_venue, help="Event directory [default: found here, or the last one used]."
+)
 @setting_options(*LIMITS)
 @click.option("--next-period", is_flag=True, help="Start the next period now, for example on the second day.")
 @click.option("--suggest", "suggests", is_flag=True, help="Suggest limits from expected spending; changes nothing.")
@@ -50,9 +48,8 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
     with exit_on_error():
         if suggests:
             _print_suggestion(read_config(venue).currency if venue else currency_of(currency), venue, options)
-        elif venue is None:
-            raise NoVenue("pass --venue with the event's directory, or --suggest; nothing was changed")
         else:
+            venue = venue or default_venue()
             period = read_config(venue).limits.period if next_period else None
             echo_lines(limit_lines(change_limits(venue, options, end_period=period).after))
 
