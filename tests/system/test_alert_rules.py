@@ -11,10 +11,10 @@ import yaml
 
 from mesh.shell.monitoring.samples import Metric, MetricType
 from tests.support.paths import TREE
+from tools.manual.monitoring import render_alerts, render_metrics
 
 DEPLOY = TREE / "deploy" / "prometheus"
 RULES = [rule for group in yaml.safe_load((DEPLOY / "alerts.yml").read_bytes())["groups"] for rule in group["rules"]]
-MANUAL = (TREE / "docs" / "operating" / "monitoring.md").read_text(encoding="utf-8")
 
 
 @pytest.fixture(scope="module")
@@ -48,10 +48,8 @@ def test_rules_use_only_defined_metrics_and_their_labels(metrics):
 def test_every_alert_is_tested_and_documented():
     tests = (DEPLOY / "alerts.test.yml").read_text(encoding="utf-8")
     for alert in (rule["alert"] for rule in RULES if "alert" in rule):
-        assert alert in tests and f"| `{alert.removeprefix('Tapmesh')}` |" in MANUAL
+        assert alert in tests and f"## {alert}\n" in render_alerts()
 
 
 def test_manual_lists_exactly_the_defined_metrics(metrics):
-    table = MANUAL.partition("| Metric, after `tapmesh_` |")[2].partition("\n\n")[0]
-    listed = {f"tapmesh_{name}" for row in table.splitlines()[2:] for name in re.findall(r"`(\w+)`", row.split("|")[1])}
-    assert listed == metrics.keys()
+    assert set(re.findall(r"^\| `(tapmesh_\w+)`", render_metrics(), re.MULTILINE)) == metrics.keys()

@@ -16,7 +16,7 @@ from tests.support.browser.forms import Visitor
 from tests.support.office import running_office
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import HOST
-from tests.support.processes.manual import DOCS, plain_commands
+from tests.support.processes.manual import plain_commands, read_pages
 from tests.support.processes.payouts import PAYOUTS, Festival, PageVisitor, audit, execute, tap
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.supplier import random_code, supplier_list
@@ -129,7 +129,7 @@ class Organiser:
 
     def __init__(self, festival):
         self.festival, self.values = festival, {}
-        self.pending = plain_commands((DOCS / "operating/payouts.md").read_text("utf-8"))
+        self.pending = plain_commands(read_pages("claims", "payouts", "payout-problems", "retention"))
 
     def type(self, *beginnings):
         """Run the next commands, which must begin like these."""
@@ -146,7 +146,7 @@ class Organiser:
 
 
 def test_commands_of_the_manual_pay_every_guest(tmp_path, stack):
-    festival, text = Festival(tmp_path, stack), (DOCS / "operating/payouts.md").read_text("utf-8")
+    festival, text = Festival(tmp_path, stack), read_pages("claims")
     festival.till.start(festival.peer)
     guests = "3f9a-77c2", "81d0-4be7", "c2a4-09f1", "contested", "late", "later", "last"
     numbers = {name: tap(festival.till, f"topup {n + 11}.00", name) for n, name in enumerate(guests)}

@@ -1,4 +1,4 @@
-"""Move the quick start's ledger to a server and pay a guest, with the commands of docs/operating/guest-page.md.
+"""Move the quick start's ledger to a server and pay a guest, with the commands of the manual.
 
 The machines are those of test_quick_start.py, with nginx. A self-signed certificate stands in for certbot's.
 """
@@ -18,13 +18,13 @@ from tests.support.machines.event import Event
 from tests.support.machines.nspawn import machines, router, unavailable_reason, wait_until
 from tests.support.machines.quick_start import Organiser, commands
 from tests.support.machines.register import Register
-from tests.support.processes.manual import DOCS, plain_commands
+from tests.support.processes.manual import plain_commands, read_pages
 from tests.support.processes.payouts import execute
 from tests.support.supplier import supplier_list
 
 DOMAIN, CODE, IBAN = "balance.example.org", "K7M2-XW4Q-9B", "DE89370400440532013000"
 DEVICE, HOME = "/var/lib/tapmesh/device", "/home/organiser"
-SET_UP, PRINTED, MOVE = map(plain_commands, (DOCS / "operating/guest-page.md").read_text("utf-8").split("\n## ")[1:4])
+SET_UP, PRINTED, MOVE = (plain_commands(read_pages(name)) for name in ("guest-page", "printed-codes", "server"))
 GUEST = f"""
 import sys, urllib.error, urllib.parse, urllib.request
 form = urllib.parse.urlencode(dict(word.split("=") for word in sys.argv[1:])).encode()

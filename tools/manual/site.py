@@ -24,7 +24,7 @@ def _list_sources(tree: Path) -> list[Path]:
 
 
 def _stamp(tree: Path) -> str:
-    files = (*_list_sources(tree), *sorted(_CONFIGURATION.glob("*.py")), TREE / LIBRARIES_LOCK)
+    files = (*_list_sources(tree), *sorted(_CONFIGURATION.glob("*.*")), TREE / LIBRARIES_LOCK)
     return digest(SERIES.encode(), *(part for file in files for part in (bytes(file), file.read_bytes())))
 
 

@@ -17,18 +17,10 @@ from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 
 DOCS: Final = TREE / "docs"
-PAGES: Final = [DOCS / link for link in re.findall(r"\((operating/.+?)\)", (DOCS / "OPERATING.md").read_text("utf-8"))]
 POSTGRESQL_PAGE: Final = DOCS / "operating" / "postgresql.md"
 """It has its own machines, and tests/system/test_operating_postgresql.py runs it."""
-MANUAL: Final = "\n".join(page.read_text("utf-8") for page in PAGES if page != POSTGRESQL_PAGE)
-ADDRESSES: Final = {
-    "office": "192.0.2.10",
-    "settlement": "192.0.2.20",
-    "gate": "192.0.2.21",
-    "bar-a": "192.0.2.31",
-    "bar-b": "192.0.2.32",
-}
-NAMES: Final = {"settlement": "Settlement", "gate": "Gate", "bar-a": "Bar A", "bar-b": "Bar B"}
+ADDRESSES: Final = {"office": "192.0.2.10", "ledger": "192.0.2.20", "bar-a": "192.0.2.31", "bar-b": "192.0.2.32"}
+NAMES: Final = {"ledger": "Laptop", "bar-a": "Bar A", "bar-b": "Bar B"}
 NFC_PORT: Final = 54321
 ANSWERS: Final = {
     "sign": "is signed in",
@@ -54,7 +46,11 @@ class Block:
     text: str
 
 
-def blocks(text: str = MANUAL) -> list[Block]:
+def read_pages(*names: str) -> str:
+    return "\n".join((DOCS / "operating" / f"{name}.md").read_text("utf-8") for name in names)
+
+
+def blocks(text: str) -> list[Block]:
     found = []
     for match in _FENCE.finditer(text):
         *machines, last = match["words"].split()
@@ -183,8 +179,9 @@ class Machines:
 
     def substitute(self, machine: str, text: str) -> str:
         """Substitute this run's directories and join code."""
-        text = text.replace("/var/lib/tapmesh", str(self.directory / machine / "var"))
-        text = text.replace("/media/stick", str(self.directory / "stick"))
+        home = self.directory / machine
+        paths = {"/var/lib/tapmesh": home / "var", "/media/stick": self.directory / "stick", "/tmp": home}
+        text = re.sub("|".join(paths), lambda path: str(paths[path[0]]), text.replace("sudo -u tapmesh ", ""))
         return text.replace("tapmesh join CODE", f"tapmesh join {self.codes.get(NAMES.get(machine, ''), 'CODE')}")
 
     def execute(self, block: Block) -> None:
@@ -198,12 +195,15 @@ class Machines:
             case "typed":
                 self.type(block.machines[0], block.text.splitlines())
             case "stop":
-                ended = [self.terminals[machine].interrupt() for machine in block.machines]
-                assert ended == [0] * len(ended), [self.terminals[machine].seen for machine in block.machines]
-                for machine in block.machines:
-                    self.terminals.pop(machine).close()
+                self.stop(*block.machines)
             case _:
                 raise AssertionError(block.kind)
+
+    def stop(self, *machines: str) -> None:
+        ended = [self.terminals[machine].interrupt() for machine in machines]
+        assert ended == [0] * len(ended), [self.terminals[machine].seen for machine in machines]
+        for machine in machines:
+            self.terminals.pop(machine).close()
 
     def run(self, machine: str, text: str) -> None:
         script = self.substitute(machine, text)

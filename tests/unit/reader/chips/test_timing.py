@@ -46,7 +46,7 @@ def test_password_of_a_blank_wristband_costs_its_first_tap_three_pages():
 
 @pytest.mark.proves("B10")
 def test_documented_timings_match_the_model():
-    chapter = (Path(__file__).parents[4] / "docs" / "CHIPS.md").read_text(encoding="utf-8")
+    chapter = (Path(__file__).parents[4] / "docs/spec/chips.md").read_text(encoding="utf-8")
     assert CliRunner().invoke(wristband, ["times"]).output in chapter
     pages = -(-SIGNED_RECORD_BYTES // PAGE_BYTES)
     write_ms = pages * command(Chip.NTAG215, b"\xa2\x76" + bytes(4)).total_us / 1000

@@ -19,7 +19,7 @@ from mesh.office.planning.plot import terminal_plot
 from mesh.office.planning.report import explain, show
 
 TREE = Path(__file__).resolve().parents[5]
-PAGE = TREE / "docs" / "PLANNING.md"
+PAGE = TREE / "docs" / "spec" / "planning.md"
 FEW = ("--samples", "40")
 
 

@@ -194,7 +194,7 @@ def test_example_report_matches_the_documentation_and_lists_each_chip(tmp_path):
     plan = tmp_path / "venue-plan.toml"
     plan.write_text(EXAMPLE, encoding="utf-8")
     output = CliRunner().invoke(exposure, [str(plan)]).stdout
-    chapter = (Path(__file__).parents[5] / "docs" / "PLANNING.md").read_text(encoding="utf-8")
+    chapter = (Path(__file__).parents[5] / "docs/spec/planning.md").read_text(encoding="utf-8")
     assert "\n".join(line.rstrip() for line in output.splitlines()) in chapter
     words = " ".join(output.split())
     assert "iso-dep wristbands: a reader or a till 3458 20.00 69160.00" in words

@@ -249,6 +249,6 @@ def test_impersonation_fails_with_signatures_but_not_with_a_mac(is_small: bool) 
 
 def test_tests_cited_in_the_chips_page_exist() -> None:
     tree = Path(__file__).parents[5]
-    named = set(re.findall(r"`(test_\w+)`", (tree / "docs" / "CHIPS.md").read_text(encoding="utf-8")))
+    named = set(re.findall(r"`(test_\w+)`", (tree / "docs/spec/chips.md").read_text(encoding="utf-8")))
     texts = [path.read_text(encoding="utf-8") for path in (tree / "tests").rglob("test_*.py")]
     assert named and not {name for name in named if not any(f"def {name}(" in text for text in texts)}

@@ -1,0 +1,59 @@
+"""The office links to the manual where its site is installed, and serves nothing else from there."""
+
+import pytest
+import trio
+
+from gateway.office import manual
+from gateway.office.pages import ROUTES
+from mesh.office.settings import new_event_fields
+from mesh.office.venue import create_venue
+from tests.support.office import running_office
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    site = tmp_path / "manual"
+    (site / "docs/operating").mkdir(parents=True)
+    for name in ("index", *(f"docs/operating/{topic}" for topic in ("office", *manual.TOPICS.values()))):
+        (site / f"{name}.html").write_text(f"<p>About {name}")
+    monkeypatch.setattr(manual, "DIRECTORIES", [tmp_path / "absent", site])
+    return site
+
+
+@pytest.fixture
+def venue(tmp_path):
+    trio.run(create_venue, tmp_path / "event", "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))
+    return tmp_path / "event"
+
+
+def help_links(document):
+    return [link for link in document.links if link.startswith(manual.PREFIX)]
+
+
+def test_pages_link_to_their_help(site, venue):
+    with running_office(venue) as office:
+        for path, topic in {"/": "dashboard", "/sales/cashiers": "reports", "/lists?search=a/b": "prices"}.items():
+            (link,) = help_links(office.get(path))
+            assert office.get(link).text == f"About docs/operating/{topic}"
+        office.http.cookies.clear()
+        assert office.get(*help_links(office.get("/lists"))).text == "About docs/operating/office"
+
+
+def test_topics_name_existing_routes():
+    assert manual.TOPICS.keys() <= ROUTES.pages.keys()
+
+
+def test_there_is_no_link_without_a_site(site, venue):
+    (site / "index.html").unlink()
+    with running_office(venue) as office:
+        assert help_links(office.get("/lists")) == []
+        assert office.get("/help/docs/operating/prices.html").status == 404
+
+
+def test_only_the_files_of_the_site_are_served(site):
+    (site.parent / "secret.html").write_text("secret")
+    served = manual.Manual([site])
+    assert served.response("/help/index.html").file == site / "index.html"
+    (site / "index.html").unlink()
+    for path in ("../secret.html", str(site.parent / "secret.html"), "docs", "", "index.html"):
+        assert served.response(manual.PREFIX + path) is None
