@@ -1,11 +1,15 @@
 """Once the office can pay balances by bank, a till moves them only with the ledger's approval or a manager's PIN."""
 
 from contextlib import closing
+from functools import partial
 
 import pytest
 
+from gateway.settlement.accounting.authorisation import CheckDecision, decide_check
 from mesh.core.kinds import Kind, Operation
+from mesh.core.online_check import CheckVerdict
 from mesh.entries.night_mark import NightEvent, NightMark
+from mesh.entries.wristband_record import record_hash
 from mesh.views.payable import Hold, assess_payable
 from reader.orders.intent import Basket
 from reader.tap.events import Arm, TapNotice
@@ -85,4 +89,7 @@ def test_ledger_approves_the_record_of_a_cancelled_sale(site, till):
     bar.cancel()
     site.sync()
     assert till.presented(chip).view.record.balance == 1200
+    decide = partial(decide_check, record_hash(till.presented(chip).view.record.encode()), 1200, has_gaps=False)
+    assert decide(till.view.account(chip.card)) is None
+    assert decide(till.view.account(chip.card), is_aborted=True) == CheckDecision(CheckVerdict.ALLOWED, 2000)
     assert till.pay_out(chip)
