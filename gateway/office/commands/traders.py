@@ -127,7 +127,7 @@ def assign(
     """Assign bars to a trader, or change its commission.
 
     TRADER is a business name. Every device stores it for good, so do not use a private person's name. BAR is the name
-    or fingerprint of a reader or till. A name includes replaced devices; after a replacement, assign the bar again.
+    or fingerprint of a reader or till. A name includes replaced devices, and a replacement inherits its traders.
     """
     nights = _select_nights(from_night, night)
     work = partial(actions.assign, name=name, bars=bars, nights=nights, rate=rate, vat_rate=vat_rate, is_on_net=on_net)
