@@ -41,7 +41,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.programs import Line, run_ok
+from tests.support.processes.programs import Line, eventually, run_ok
 
 CEILING_MINOR: Final = 15_000
 FORGED_MINOR: Final = 500_000
@@ -170,13 +170,12 @@ class Friday:
                 send_raw(partial(dial, port, context), request, resets=False)
 
     def close_bars(self) -> int:
-        """Stop the bars, wait until the ledger has all sales, and return their total."""
+        """Close the night, wait until the ledger has all sales, and return their total."""
         bars = (self.till, self.bar_a, self.bar_b)
         sold: int = sum(line["amount_minor"] for bar in bars for line in bar.approved if line["operation"] == "sale")
         for bar in bars:
-            bar.program.quit()
-        while ledger_report(self.books)["sales_minor"] != sold or ledger_report(self.books)["open"]:
-            self.gateway.until("forwarded")
+            bar.program.request("close", "closed")
+        eventually(lambda: (books := ledger_report(self.books))["sales_minor"] == sold and not books["open"])
         return sold
 
 
