@@ -157,7 +157,7 @@ def check_doctor(board):
     return {check["name"]: check for check in json.loads(board.run(command, check=False).stdout)["checks"]}
 
 
-def test_boards_sync_and_serve_couriers_without_a_router(stack, tmp_path, require_system):
+def test_boards_sync_and_serve_couriers_without_a_router(tmp_path, stack, require_system):
     lacking = qemu.unavailable_reason()
     require_system(not lacking, lacking)
     (machine,) = stack.enter_context(nspawn.machines(tmp_path, "board", root=qemu.bootable_root()))
