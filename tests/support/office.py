@@ -32,6 +32,7 @@ class Document(HTMLParser):
         self.status, self.body, self.headers = response.status_code, response.content, response.headers
         self.url, self.html = response.url, response.text if "html" in response.headers["content-type"] else ""
         self.forms, self.links, self._words, self._select = [], [], [], None
+        self.help = None  # Apart from the links, because it exists only after `make docs`.
         self.feed(self.html)
         self.text = " ".join(" ".join(self._words).split())
 
@@ -40,7 +41,9 @@ class Document(HTMLParser):
 
     def handle_starttag(self, tag, attrs):
         attrs = dict(attrs)
-        if tag == "a":
+        if attrs.get("id") == "help":
+            self.help = attrs["href"]
+        elif tag == "a":
             self.links.append(attrs.get("href"))
         elif tag == "form":
             self.forms.append((attrs.get("action"), {}))

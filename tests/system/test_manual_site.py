@@ -59,8 +59,7 @@ def test_office_shows_its_help_with_pictures_and_search(site, browser, tmp_path,
     monkeypatch.setattr(manual, "DIRECTORIES", [site])
     trio.run(create_venue, tmp_path / "event", "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))
     with running_office(tmp_path / "event") as office:
-        (link,) = (link for link in office.get("/closing").links if link.startswith(manual.PREFIX))
-        page = browser.open(office.origin + link)
+        page = browser.open(office.origin + office.get("/closing").help)
         page.until("document.querySelector('h1')?.textContent.startsWith('Close the night')")
         page.until("document.querySelector('article img').naturalWidth")
         assert search(page, "dead reader")[0] == "/help/docs/operating/broken-reader.html"

@@ -26,17 +26,12 @@ def venue(tmp_path):
     return tmp_path / "event"
 
 
-def help_links(document):
-    return [link for link in document.links if link.startswith(manual.PREFIX)]
-
-
 def test_pages_link_to_their_help(site, venue):
     with running_office(venue) as office:
         for path, topic in {"/": "dashboard", "/sales/cashiers": "reports", "/lists?search=a/b": "prices"}.items():
-            (link,) = help_links(office.get(path))
-            assert office.get(link).text == f"About docs/operating/{topic}"
+            assert office.get(office.get(path).help).text == f"About docs/operating/{topic}"
         office.http.cookies.clear()
-        assert office.get(*help_links(office.get("/lists"))).text == "About docs/operating/office"
+        assert office.get(office.get("/lists").help).text == "About docs/operating/office"
 
 
 def test_topics_name_existing_routes():
@@ -46,7 +41,7 @@ def test_topics_name_existing_routes():
 def test_there_is_no_link_without_a_site(site, venue):
     (site / "index.html").unlink()
     with running_office(venue) as office:
-        assert help_links(office.get("/lists")) == []
+        assert office.get("/lists").help is None
         assert office.get("/help/docs/operating/prices.html").status == 404
 
 
