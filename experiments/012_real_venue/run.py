@@ -25,8 +25,9 @@ from mesh.shell.identity.keys import ROOT_FILE, read_certificate  # noqa: E402
 from mesh.shell.storage.verify import verify_store  # noqa: E402
 from mesh.testing.virtual.authority import VenueAuthority  # noqa: E402
 from tests.support.network.lan import Host, Lan, lan  # noqa: E402
+from tests.support.processes.commands import VENUE  # noqa: E402
 from tests.support.processes.nodes import NODE, Enrolled  # noqa: E402
-from tests.support.processes.programs import Program  # noqa: E402
+from tests.support.processes.programs import Program, run_ok  # noqa: E402
 from tests.support.processes.readers import (  # noqa: E402
     Bar,
     clone,
@@ -168,6 +169,7 @@ def measure_idle(bars: Sequence[Bar]) -> Result:
 def run_scenario(network: Lan, directory: Path, programs: ExitStack) -> tuple[list[Bar], Result]:
     """Run the fault scenario, which ends with all readers in sync."""
     venue = make_venue(directory / "venue", "Riverside")
+    run_ok(VENUE, "limits", "--venue", venue, "--taps=60", "--velocity=60/10m")  # There is no ledger to renew them.
     bars = [enrol_bar(venue, network.host(f"bar {index}", "hall"), directory, programs) for index in range(NODES)]
     early, late = bars[:-1], bars[-1]
     result: Result = {}
