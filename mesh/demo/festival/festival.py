@@ -81,7 +81,8 @@ class Festival:
             self.tasks.start_soon(self.crowd.queue_at, counter)
         self.tasks.start_soon(self._observe, Observer(self.programs.site, with_courier=is_scripted))
         for link in LINKS:
-            await self.until(partial(self._has_linked, link), f"{link[0]} to connect to {link[1]}")
+            if not self._has_linked(link):  # Each wait takes two observations.
+                await self.until(partial(self._has_linked, link), f"{link[0]} to connect to {link[1]}")
 
     def _has_linked(self, link: tuple[str, str]) -> bool:
         for child in self.programs.children.values():
