@@ -74,8 +74,9 @@ def test_manual_runs_from_setup_to_closing(
         shutil.rmtree(tmp_path / "office/event")
         follow(machines, "recovery")
         replace_dead_reader(machines)
+        machines.stop("bar-b")  # It is lost. If it ran, a heartbeat could follow the cutoff and fail the audit.
         follow(machines, *AFTERWARDS)
-        machines.stop("bar-a", "bar-b", "ledger")
+        machines.stop("bar-a", "ledger")
     printed = "\n".join(machines.printed)
     assert printed.count("\nREADY\n") == 1
     assert "3 codes for 3 devices" in printed
