@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import pytest
 import trio
 
-from mesh.demo.festival import crowd
+from mesh.demo.festival import counters, crowd
 from mesh.demo.festival.server import FestivalServer
 from mesh.demo.stage import SilentStage
 from reader.chips.image import load_image, slot_records
@@ -200,6 +200,27 @@ def test_books_are_right_after_the_controls_were_used_at_random(browser, served,
     owed = [one["left_minor"] for one in ledger["left"] if one["card"] != clone.original.card.hex()]
     assert sorted(owed) == sorted(filter(None, map(balance_on_chip, images)))
     assert visitor.page.errors() == []
+
+
+def test_crowd_finishes_its_torn_taps(browser, served, monkeypatch):
+    server, address = served
+    tap, taps = counters.Counter.tap, Counter()
+
+    async def tear_every_other_tap(counter, wristband, **_):
+        taps[counter.name] += 1
+        await tap(counter, wristband, pull_away=taps[counter.name] % 2 == 1)
+
+    monkeypatch.setattr(counters.Counter, "tap", tear_every_other_tap)
+    visitor, programs = Visitor(browser, address), server.festival.programs
+    history = programs.group.history
+    visitor.switch("crowd", True)
+    eventually(lambda: any(line.event == "green" and line.fields["operation"] == "sale" for line in history))
+    visitor.switch("crowd", False)
+    visitor.click("resend")
+    visitor.sees("#resent.unchanged")
+
+    owed = [one["left_minor"] for one in read_ledger(programs.site)["left"]]
+    assert sorted(owed) == sorted(filter(None, map(balance_on_chip, programs.site.glob("wristband-*"))))
 
 
 def balance_on_chip(image):

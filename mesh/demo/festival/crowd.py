@@ -17,6 +17,8 @@ ORDERS_MAX: Final = 1000
 """A forgotten crowd goes home after this many orders, which takes about half an hour."""
 _PAUSE_S: Final = (1.0, 4.0)
 _GUESTS_MAX: Final = 12
+_TAPS_MAX: Final = 5
+"""A guest taps again while the register asks for it, as after a torn write."""
 _ITEMS: Final = (1, 1, 1, 2, 2, 3)
 _TOP_UPS: Final = (30, 40, 50, 50, 80)
 _CASH_SHARE: Final = 0.2
@@ -73,7 +75,10 @@ class Crowd:
             await counter.type("cancel")  # The visitor has closed the drawer.
 
     async def _pay(self, counter: Counter, guest: Wristband) -> None:
-        await counter.tap(guest)
+        for _ in range(_TAPS_MAX):
+            await counter.tap(guest)
+            if guest.verdict is None or guest.verdict.event != "amber" or not counter.asks_for_tap:
+                break
         if guest.verdict is None:
             self._unfinished[counter.name] = guest
         elif guest.verdict.event == "red":
