@@ -117,6 +117,7 @@ def lines_sold(device: Path) -> list[list[tuple[int, int]]]:
 
 def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> None:
     """Sign in at the PIN prompt, and top up EUR 40."""
+    staff.sees("plain", "READY")
     staff.reads("Enter your PIN")
     staff.type("1111")
     staff.touch("Sign in")

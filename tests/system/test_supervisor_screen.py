@@ -79,7 +79,7 @@ def test_prompt_that_outlasts_its_request_approves_nothing(tmp_path, require_pro
         staff.type("60")
         staff.touch("Pay")
         staff.choose("60.00")
-        bar.program.until("paid")
+        staff.reads("Last: PAID")  # A menu lists what the page knew when it was opened.
         staff.touch("More", "Void last sale")
         staff.reads("Supervisor's PIN: Refund of a sale EUR 60.00")
 

@@ -158,6 +158,7 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
     gallery = Gallery((screenshots := os.environ.get("TAPMESH_SCREENSHOTS")) and Path(screenshots) / "tickets")
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
     staff.reads("Top up")
+    staff.sees("plain", "READY")
 
     def scan_until(code, light, word, layout=("us", "us")):
         scan(staff.page, code, *layout)
