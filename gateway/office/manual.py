@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.web.http import Response
-from mesh.web.pages import PAGE_HEADERS
+from mesh.web.pages import CONTENT_TYPES, PAGE_HEADERS
 
 PREFIX: Final = "/help/"
 DIRECTORIES: Final = (Path(sys.prefix) / "share/tapmesh/manual", Path(__file__).parents[2] / "build/manual")
@@ -37,13 +37,6 @@ TOPICS: Final = {
     "/wristbands": "guests",
 }
 """Pages in docs/operating, by route. Any other route has its parent's."""
-_CONTENT_TYPES: Final = {
-    ".css": "text/css; charset=utf-8",
-    ".gif": "image/gif",
-    ".html": "text/html; charset=utf-8",
-    ".js": "text/javascript; charset=utf-8",
-    ".png": "image/png",
-}
 # The site shares the office's origin, so it runs no inline script and makes no request from a script.
 _HEADERS: Final = {
     **PAGE_HEADERS,
@@ -75,5 +68,5 @@ class Manual:
         file = self._files.get(path)
         if file is None or not file.is_file():  # An upgrade deletes the previous version's.
             return None
-        content_type = _CONTENT_TYPES.get(file.suffix, "text/plain; charset=utf-8")
+        content_type = CONTENT_TYPES.get(file.suffix, "text/plain; charset=utf-8")
         return Response(HTTPStatus.OK, content_type, b"", headers=_HEADERS, file=file)

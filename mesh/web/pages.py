@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from http import HTTPStatus
 from importlib.resources import files
+from pathlib import PurePath
 from typing import Final
 
 from mesh.web.http import Response
@@ -23,8 +24,13 @@ PAGE_HEADERS: Final[Mapping[str, str]] = {
     "x-content-type-options": "nosniff",
     "cache-control": "no-store",
 }
-_CONTENT_TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
-
+CONTENT_TYPES: Final = {
+    ".css": "text/css; charset=utf-8",
+    ".gif": "image/gif",
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".png": "image/png",
+}
 
 SHARED_FILES: Final = {"/look.css": "look.css", "/container_units.js": "container_units.js"}
 """The files that all pages share, for ``load_files("mesh.web", SHARED_FILES)``."""
@@ -34,7 +40,7 @@ def load_files(package: str, names: Mapping[str, str]) -> dict[str, Response]:
     """Return a response for each URL path in `names`, which maps paths to the names of files in `package`."""
     responses = {}
     for path, name in names.items():
-        content_type = f"{_CONTENT_TYPES[name.rpartition('.')[2]]}; charset=utf-8"
+        content_type = CONTENT_TYPES[PurePath(name).suffix]
         body = files(package).joinpath(name).read_bytes()
         responses[path] = Response(HTTPStatus.OK, content_type, body, headers=PAGE_HEADERS)
     return responses
