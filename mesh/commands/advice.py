@@ -24,8 +24,8 @@ PAYMENT_ADVICE: Final = {
     ),
     Advice.PERMISSIONS: "'tapmesh doctor --dir {directory}' shows how to repair the permissions",
     Advice.NOT_ENROLLED: (
-        "Run 'tapmesh device request', have the office sign the request ('tapmesh venue enrol'), then run 'tapmesh "
-        "device accept'."
+        "Run 'tapmesh join CODE' with a join code from the office. Without a network, run 'tapmesh device request', "
+        "have the office sign the request ('tapmesh venue enrol'), then run 'tapmesh device accept'."
     ),
     Advice.NOT_A_DEVICE: "Pass the directory that the device's program uses, as in 'tapmesh reader run --dir'",
     Advice.NO_KEYS: "run 'tapmesh device request' first",

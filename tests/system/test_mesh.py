@@ -109,6 +109,7 @@ def test_device_that_was_never_enrolled_is_told_what_to_do(tmp_path: Path) -> No
     done = run(NODE, "run", "--dir", tmp_path / "new", "--zone", "north")
     assert done.returncode == 2
     assert "no enrolled device" in done.stderr
+    assert "tapmesh join CODE" in unwrap(done.stderr)
     assert "tapmesh venue enrol" in unwrap(done.stderr)
 
 
