@@ -65,10 +65,11 @@ class VirtualMachine:
     def boot(self, *qemu_options):
         """Switch the machine on, and wait until it takes commands."""
         (kernel,), (initrd,) = self._root.glob("boot/vmlinuz-*"), self._root.glob("boot/initrd.img-*")
-        append = ["root=/dev/vda rw console=ttyS0 quiet mitigations=off systemd.wants=agent.service"]
+        append = ["root=/dev/vda rw console=ttyS0 quiet panic=-1 mitigations=off systemd.wants=agent.service"]
         append += ["systemd.getty_auto=0 systemd.mask=getty.target systemd.mask=apt-daily.timer"]
         ours, theirs = socket.socketpair()
         command = [*self._namespace.inside, _QEMU, "-nodefaults", "-display", "none", "-m", "2G", "-smp", "2"]
+        command += ["-no-reboot"]  # With `panic=-1`, a kernel panic ends QEMU instead of leaving the test waiting.
         command += ["-kernel", kernel, "-initrd", initrd, "-append", " ".join([*append, *self._kernel_options])]
         command += ["-drive", "file=disk.img,format=raw,if=virtio,cache=unsafe", "-serial", "file:kernel.log"]
         command += ["-device", "virtio-rng", "-device", "virtio-serial", *qemu_options]
@@ -79,7 +80,12 @@ class VirtualMachine:
             self._qemu = subprocess.Popen(command, cwd=self._directory, pass_fds=[theirs.fileno()])
             ours.settimeout(10 * DEADLINE_S)
             self._agent = ours.makefile("rw")
-        assert self._agent.readline(), (self._directory / "kernel.log").read_text(errors="replace")
+        self._read_reply()
+
+    def _read_reply(self):
+        reply = self._agent.readline()
+        assert reply, (self._directory / "kernel.log").read_text(errors="replace")
+        return reply
 
     def cut_power(self):
         if self._qemu is not None:
@@ -92,7 +98,7 @@ class VirtualMachine:
     def run(self, script, *, check=True):
         """Run a shell script as root. The result's `stdout` includes standard error."""
         print(json.dumps(script), file=self._agent, flush=True)
-        done = subprocess.CompletedProcess(script, *json.loads(self._agent.readline()))
+        done = subprocess.CompletedProcess(script, *json.loads(self._read_reply()))
         with (self._directory / "commands.log").open("a") as log:
             log.write(f"{time.strftime('%T')} $ {script}\n{done.stdout}")
         assert done.returncode == 0 or not check, f"{script}: exit code {done.returncode}\n{done.stdout}"
