@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -13,7 +14,8 @@ from tests.support.processes.launchers import fork_modules
 
 
 @pytest.fixture
-def stack() -> Iterator[ExitStack]:
+def stack(tmp_path: Path) -> Iterator[ExitStack]:
+    """It depends on `tmp_path`, so that programs stop before their directories are removed."""
     with ExitStack() as stack:
         yield stack
 

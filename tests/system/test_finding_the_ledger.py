@@ -2,7 +2,7 @@
 
 import shutil
 import socket
-from contextlib import ExitStack, closing
+from contextlib import closing
 from functools import partial
 
 import pytest
@@ -34,12 +34,6 @@ from tests.support.releases import unpack
 pytestmark = pytest.mark.full
 MDNS = ("--mdns", "--interface", HOST)
 OWN_LEDGER = ("--ledger-listen", f"{HOST}:0")
-
-
-@pytest.fixture
-def stack():
-    with ExitStack() as programs:
-        yield programs
 
 
 def start_gateway(stack, directory, *options):

@@ -1,7 +1,6 @@
 """`tapmesh night` with real readers, a gateway and a ledger, over two nights."""
 
 import json
-from contextlib import ExitStack
 
 import pytest
 
@@ -22,12 +21,6 @@ from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.releases import unpack
 
 OFFLINE = ("--no-mdns", "--interface", HOST)
-
-
-@pytest.fixture
-def stack():
-    with ExitStack() as stack:
-        yield stack
 
 
 @pytest.mark.full

@@ -1,7 +1,6 @@
 """What staff type and see of nights, at real registers."""
 
 import json
-from contextlib import ExitStack
 
 import pytest
 
@@ -10,12 +9,6 @@ from tests.support.processes.deployment import HOST, Reader, create_office, enro
 from tests.support.processes.programs import Program, eventually, run, run_ok
 
 pytestmark = pytest.mark.full
-
-
-@pytest.fixture
-def stack():
-    with ExitStack() as stack:
-        yield stack
 
 
 def status(directory):
