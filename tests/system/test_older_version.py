@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+import shutil
+import sqlite3
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -19,6 +21,19 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.programs import run, run_ok, unwrap
 from tests.support.releases import RELEASES, unpack
+
+
+def snapshot(books: Path) -> Path:
+    """Copy a running ledger. The `show` of 13490da reads without a transaction, and can fail during a write."""
+    copy = books.with_name("snapshot")
+    shutil.rmtree(copy, ignore_errors=True)
+    shutil.copytree(books, copy, ignore=shutil.ignore_patterns("settlement.db*"))
+    with (
+        closing(sqlite3.connect(books / "settlement.db")) as source,
+        closing(sqlite3.connect(copy / "settlement.db")) as target,
+    ):
+        source.backup(target)
+    return copy
 
 
 @pytest.mark.proves("C11")
@@ -39,6 +54,10 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
         run_ok(older_venue, "enrol", name, *options, tree=older)
         return tmp_path / name
 
+    def read_accounts():
+        directory = snapshot(books) if older_service and release == "13490da" else books
+        return ledger_report(directory, service_tree)["accounts"]
+
     run_ok(older_venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=older)
     devices = [enrol(name, *roles) for name, *roles in (("books", "settlement"), ("gate", "gateway"))]
     old_bar, new_bar = (enrol(name, "reader", "till") for name in (f"bar-{release}", "bar-new"))
@@ -53,7 +72,7 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
         assert new.tap("topup 10", "ben")["balance_minor"] == 1000
         assert old.tap("sale 3", "ben")["balance_minor"] == 700
         assert old.tap("sale 1", "anna")["balance_minor"] == 1250
-        while (accounts := ledger_report(books, service_tree)["accounts"])["venue_sales"] != -1050:
+        while (accounts := read_accounts())["venue_sales"] != -1050:
             gateway.until("forwarded")
         assert accounts["card_liability"] == -1950 and accounts["top_up_cash"] == 3000
         assert not accounts["suspense"] and not accounts["loss"]
