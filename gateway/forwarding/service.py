@@ -127,7 +127,7 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
 async def forward(
     program: Program, plan: UpstreamPlan, *, problems_only: bool = False
 ) -> AsyncIterator[UpstreamManager]:
-    """Forward for the duration of the block, reporting through the program's output and metrics."""
+    """Forward until the program leaves the block to exit, reporting through its output and metrics."""
     addresses = plan.addresses
     reporter = UpstreamReporter(program, len(addresses), problems_only=problems_only)
     warn = partial(_warn, program, addresses)
@@ -143,7 +143,10 @@ async def forward(
             metrics = UpstreamMetrics(program.device, upstreams)
             program.monitor.add_collector("upstreams", metrics.collect)
             nursery.start_soon(metrics.track_ages)
-        yield upstreams
+        try:
+            yield upstreams
+        finally:
+            program.reporting.cancel()
         nursery.cancel_scope.cancel()
 
 

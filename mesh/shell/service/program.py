@@ -222,6 +222,8 @@ class Program:
     """Non-empty lines from standard input. The channel closes on a signal, or at EOF with --until-eof."""
     monitor: Monitor = field(default_factory=Monitor)
     ready: trio.Event = field(default_factory=trio.Event)
+    reporting: trio.CancelScope = field(default_factory=trio.CancelScope)
+    """Cancel this before closing a part that heartbeats or faults describe, or they would report it as recovered."""
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
         self.output.emit(event, text, **fields)
@@ -334,14 +336,21 @@ async def _run(
             nursery.start_soon(watch_free_space, device)
             nursery.start_soon(_keep_time, program)
             if options.heartbeats:
-                nursery.start_soon(publish_health, device)
-                nursery.start_soon(HeartbeatWriter(device).run)
+                nursery.start_soon(report_state, program)
                 nursery.start_soon(run_confirmations, device)
             monitor.has_started = True
             if ready:
                 program.emit_ready()
             await body(program)
             nursery.cancel_scope.cancel()
+
+
+async def report_state(program: Program) -> None:
+    """Publish the device's heartbeats and faults until the program begins to shut down."""
+    with program.reporting:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(publish_health, program.device)
+            nursery.start_soon(HeartbeatWriter(program.device).run)
 
 
 async def _keep_time(program: Program) -> None:
