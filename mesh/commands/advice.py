@@ -27,7 +27,7 @@ PAYMENT_ADVICE: Final = {
         "Run 'tapmesh join CODE' with a join code from the office. Without a network, run 'tapmesh device request', "
         "have the office sign the request ('tapmesh venue enrol'), then run 'tapmesh device accept'."
     ),
-    Advice.NOT_A_DEVICE: "Pass the directory that the device's program uses, as in 'tapmesh reader run --dir'",
+    Advice.NOT_A_DEVICE: "Pass an enrolled device's directory, or enrol a new device with 'tapmesh join CODE'",
     Advice.NO_KEYS: "run 'tapmesh device request' first",
     Advice.ALREADY_ENROLLED: "'tapmesh device load' imports newer bootstrap bundles",
     Advice.NO_AUTHORITY: "Set --venue to the event directory created by 'tapmesh venue init'",

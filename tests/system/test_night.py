@@ -93,6 +93,7 @@ def test_bad_requests_name_their_cause(tmp_path):
     for arguments, cause in (
         ((), "no device directory"),
         ((tmp_path,), "no enrolled device"),
+        ((tmp_path,), "'tapmesh join CODE'"),
         ((gate, "--night", "2"), "night 2 has not begun"),
         (("write-off", "Gate", "--venue", office, *OFFLINE), "not a reader or till"),
         (("write-off", "Bar Z", "--venue", office, *OFFLINE), "no device named"),
