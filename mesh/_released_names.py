@@ -17,7 +17,7 @@ MOVED_MODULES: Final[dict[str, str]] = {
     "mesh.core.staff_rows": "mesh.spreadsheets.staff",
     "mesh.core.stock_rows": "mesh.spreadsheets.stock",
     "mesh.core.text_file": "mesh.core.text",
-    "mesh.courier.cli": "mesh.courier.payments.cli",
+    "mesh.courier.cli": "mesh.commands.courier",
     "mesh.courier.server": "mesh.courier.payments.server",
     "mesh.shell.authority": "mesh.shell.identity.authority",
     "mesh.shell.device": "mesh.shell.devices.device",

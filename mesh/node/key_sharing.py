@@ -16,8 +16,8 @@ from mesh.device.own_logs import EntryDraft
 from mesh.node.grants import MEMBERSHIP, parse_grant, sign_grants
 from mesh.node.host import IndexHost
 from mesh.replication.events import BatchImported
+from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, encode_request, import_entries_file
 from mesh.shell.identity.authority import Authority as Registry
-from mesh.shell.service.entry_import import ENTRIES_SUFFIX, encode_request, import_entries_file
 from mesh.shell.system.files import write_new_file
 
 GRANT_SUFFIX: Final = ".grant"

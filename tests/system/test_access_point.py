@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from mesh.courier.payments.cli import courier
+from mesh.commands.courier import courier
 from mesh.courier.payments.poster import BadAccessPointConfig, render_poster
 from mesh.shell.service.program import ACCESS_POINT
 from tests.support.deadline import DEADLINE_S

@@ -1,1 +1,1 @@
-"""Couriers at an event: the payment policy, its additions to the phone page, and `tapmesh courier`."""
+"""Couriers at an event: the payment policy, and its additions to the phone page."""

@@ -1,7 +1,7 @@
 """Loads the entries of other stores and of ledgers into a device, whether or not its program is running.
 
 The loader reads the receiver's stores beside it. Entries that are there already are skipped, so a load is idempotent
-and resumable. The others are verified, passed on in bounded requests (:mod:`.entry_import`), and then looked up again,
+and resumable. The others are verified, passed on in bounded requests (`entry_import`), and then looked up again,
 so that nothing is dropped unreported.
 """
 
@@ -25,7 +25,7 @@ from mesh.errors import PeerError
 from mesh.limits import BATCH_BYTES_MAX, ENTRY_SEQ_MAX
 from mesh.replication.events import BatchImported
 from mesh.shell.devices.device import open_device
-from mesh.shell.service.entry_import import ENTRIES_SUFFIX, REQUEST_BYTES_MAX, encode_request, import_entries
+from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, REQUEST_BYTES_MAX, encode_request, import_entries
 from mesh.shell.service.spool import RequestRejected, submit
 from mesh.shell.storage.read_only import STORE_FILES, StoreInspector
 from mesh.shell.storage.salvage import SourceFile, SourceLog

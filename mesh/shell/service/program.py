@@ -37,6 +37,7 @@ from mesh.device.neighbours import RELEASE_MS
 from mesh.errors import LocalError
 from mesh.limits import ZONE_CHARS_MAX
 from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, import_entries_file
 from mesh.shell.devices.notices import DeviceNotice, ForkDetected, PeerInSync
 from mesh.shell.devices.rules_version import announce_upgrade
 from mesh.shell.monitoring.monitor import Monitor
@@ -45,7 +46,6 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
 from mesh.shell.service.confirmations import run_confirmations
 from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.entry_import import ENTRIES_SUFFIX, import_entries_file
 from mesh.shell.service.health import publish_health, watch_free_space
 from mesh.shell.service.heartbeats import HeartbeatWriter
 from mesh.shell.service.metrics import monitor_device

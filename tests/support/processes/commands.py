@@ -7,7 +7,7 @@ from typing import Final
 TAPMESH = "mesh.cli:main"
 CARD_TERMINAL = "reader.simulated_terminal:simulated_terminal"
 CATALOGUE = "gateway.office.commands.catalogue:catalogue"
-COURIER = "mesh.courier.payments.cli:courier"
+COURIER = "mesh.commands.courier:courier"
 DEVICE = "mesh.commands.device:device"
 DOCTOR = "mesh.commands.doctor:doctor"
 GATEWAY = "gateway.cli:gateway"

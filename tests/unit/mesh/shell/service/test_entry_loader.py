@@ -19,9 +19,9 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.replication.events import BatchImported
 from mesh.shell.devices.device import open_device
+from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, encode_request, import_entries, import_entries_file
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.service import entry_loader, spool
-from mesh.shell.service.entry_import import ENTRIES_SUFFIX, encode_request, import_entries, import_entries_file
 from mesh.shell.service.entry_loader import load_entries
 from mesh.shell.storage.read_only import inspect_directory
 from mesh.shell.storage.salvage import SourceFile

@@ -1,4 +1,4 @@
-"""The receiving end of `device load` (:mod:`.entry_loader`).
+"""The receiving end of `device load`.
 
 A request is CBOR `[[genesis, [entry, ...], is_signed], ...]`. The command has verified the signatures, so that a
 running reader need not. Only the owner of the device's keys and stores can write to its spool.
