@@ -23,12 +23,12 @@ from gateway.upstreams.addresses import display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
-from mesh.core.ledger_address import LEDGER_PORT
 from mesh.errors import LocalError
+from mesh.payments.formats.ledger_address import LEDGER_PORT
+from mesh.payments.service.device_directory import DeviceDirectory
+from mesh.payments.service.program import EndpointType, Program, ProgramOptions, device_options, run_program
 from mesh.shell.identity.keys import load_identity, read_device_certificates
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.program import EndpointType, Program, ProgramOptions, device_options, run_program
 
 SINCE_FORMATS: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M%z", "%Y-%m-%dT%H:%M%z")
 EARLIEST_ZONE: Final = timezone(timedelta(hours=14))

@@ -20,8 +20,8 @@ from gateway.settlement.api.shop import shop_listener
 from gateway.settlement.api.status import describe_process
 from gateway.settlement.opening import locate_ledger
 from gateway.upstreams.settlement import SettlementAddress
+from mesh.payments.service.program import Program
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import Program
 
 
 @asynccontextmanager

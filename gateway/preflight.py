@@ -9,9 +9,9 @@ from gateway import cli
 from gateway.forwarding.plan import plan_gateway
 from gateway.upstreams.addresses import parse_upstreams
 from mesh.core.kinds import Role
+from mesh.payments.service.preflight import Parameters, Port, Preflight, check_device_program
+from mesh.payments.service.program import ProgramOptions
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.service.preflight import Parameters, Port, Preflight, check_device_program
-from mesh.shell.service.program import ProgramOptions
 
 
 def _check(parameters: Parameters) -> list[Port]:

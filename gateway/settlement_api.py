@@ -22,10 +22,10 @@ from enum import IntEnum
 from typing import Final
 
 from mesh import limits
-from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
+from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 
 EPOCHS_PER_REQUEST_MAX: Final = limits.STORE_EPOCHS_MAX - 1
 """The succession must have room for the service's current epoch too."""

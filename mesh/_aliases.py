@@ -12,18 +12,32 @@ from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
 from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
 from types import ModuleType
 from typing import Any
 
 from mesh._released_names import MOVED_MODULES, RENAMED
 
 
+def current_path(name: str) -> str:
+    """Return the path that a module has today, given any that it or one of its packages has had."""
+    package, dot, child = name.rpartition(".")
+    name = f"{current_path(package)}.{child}" if dot else name
+    return _moves.get(name, name)
+
+
+# Keyed by the package's current path, because that is what `from old_package import old_module` asks for.
+_moves: dict[str, str] = {}
+for _old, _current in sorted(MOVED_MODULES.items()):  # A package sorts before its modules.
+    _moves[current_path(_old)] = _current
+
+
 class AliasFinder:
     """A `sys.meta_path` finder for moved modules and for modules with renamed definitions."""
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        if name in MOVED_MODULES:
-            return ModuleSpec(name, _MovedModuleLoader())  # type: ignore[arg-type]
+        if (current := current_path(name)) != name:
+            return find_spec(current) and ModuleSpec(name, _MovedModuleLoader())  # type: ignore[arg-type]
         if name in RENAMED:
             for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
                 if (spec := finder.find_spec(name, path, target)) is not None:
@@ -41,7 +55,7 @@ class _MovedModuleLoader:
 
     def exec_module(self, module: ModuleType) -> None:
         # The import system returns whatever is in `sys.modules` after this call.
-        sys.modules[module.__name__] = import_module(MOVED_MODULES[module.__name__])
+        sys.modules[module.__name__] = import_module(current_path(module.__name__))
 
 
 class _OldNamesLoader:

@@ -15,7 +15,7 @@ intact, and the previous record stays on the chip as evidence. Reading applies t
    torn). Otherwise it is *unreadable*.
 
 A torn slot is erased before reuse, because a mix of two sibling records can look like a child from an unknown writer.
-NTAG21x chips store packed records with a MAC (:mod:`mesh.entries.packed_record`), expanded here to 50 bytes. The same
+NTAG21x chips store packed records with a MAC (:mod:`.entries.packed_record`), expanded here to 50 bytes. The same
 rules apply, but with one shared key there are no unknown writers and nothing needs erasing.
 """
 
@@ -26,12 +26,14 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, TypeAlias
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.core.signing import Domain
-from mesh.entries.packed_record import MAC_RECORD_BYTES, has_valid_mac, mac
-from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import (
+from mesh.errors import LocalError
+from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
+from mesh.messages import _
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES, has_valid_mac, mac
+from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.entries.wristband_record import (
     NO_PARENT,
     PACKED_AMOUNT_MINOR_MAX,
     PACKED_PERIOD_MAX,
@@ -49,9 +51,7 @@ from mesh.entries.wristband_record import (
     reader_field,
     record_hash,
 )
-from mesh.errors import LocalError
-from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
-from mesh.messages import _
+from mesh.payments.formats.currency import Currency
 from mesh.ports import StatementSigner
 
 KeysById: TypeAlias = Callable[[bytes], Sequence[bytes]]

@@ -13,8 +13,8 @@ import click
 from mesh.commands.options import FILE, dir_option
 from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
 from mesh.commands.running import run_interruptible
+from mesh.payments.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Output
 from reader.program.requirements import require_screen_for_tablets

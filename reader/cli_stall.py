@@ -17,13 +17,13 @@ from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.options import DIRECTORY, FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.venue_settings import setting_options
+from mesh.payments.service.program import ProgramOptions, metrics_option
+from mesh.payments.service.settings import BY_PARAMETER, read_settings
+from mesh.payments.views.config.seller import SELLER_OPTIONS
+from mesh.payments.views.config.settings import settings_in
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import ProgramOptions, metrics_option
-from mesh.shell.service.settings import BY_PARAMETER, read_settings
 from mesh.shell.system.output import Json, Output
-from mesh.views.config.seller import SELLER_OPTIONS
-from mesh.views.config.settings import settings_in
 from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType
 
 _DEFAULT_CURRENCY: Final = "EUR"

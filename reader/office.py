@@ -10,18 +10,18 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TypeAlias
 
-from mesh.core.chip_keys import ChipKeys
-from mesh.core.wristband_id import card_id
-from mesh.entries.wristband_record import record_hash
 from mesh.office.chip_keys import office_keys
 from mesh.office.key_rollout import KeysRefused
 from mesh.office.state import NoDocument
 from mesh.office.wristband_reset import ResetPolicy
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.chip_keys import ChipKeys
+from mesh.payments.formats.wristband_id import card_id
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import open_holdings
-from mesh.views.config.document import VenueConfig
-from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.number import wristband_number
 from reader.card import BlankWristband, ValidWristband, read_card
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from mesh.payments.service.preflight import Parameters, Port, Preflight, check_device_program
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.preflight import Parameters, Port, Preflight, check_device_program
 from mesh.web.access import check_token
 from reader import cli
 from reader.chips.radio import check_device_path

@@ -16,9 +16,9 @@ import trio
 
 from mesh.commands.output import exit_on_error
 from mesh.commands.running import run_interruptible
-from mesh.core.currencies import NUMBERS
-from mesh.core.currency import currency_of
 from mesh.errors import LocalError
+from mesh.payments.formats.currencies import NUMBERS
+from mesh.payments.formats.currency import currency_of
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import input_lines
 from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, PaymentStatus, Tag, encode_message

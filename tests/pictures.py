@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from mesh.core.access_code import access_link
+from mesh.payments.formats.access_code import access_link
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.screen.page_protocol import RegisterInfo
 from tests.support.browser.chromium import Chromium

@@ -22,10 +22,10 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.tap_body import AbortBody
 from mesh.limits import ANNOUNCE_LOGS_PER_FRAME_MAX, FRAME_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.running.device import Device, open_device
 from mesh.replication.messages import Announce, Hello, Want, encode_message
-from mesh.shell.devices.device import Device, open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context

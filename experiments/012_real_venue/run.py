@@ -21,8 +21,8 @@ sys.path.insert(0, str(HERE.parents[1]))
 
 from mesh.core.certificate import parse_venue_root  # noqa: E402 - needs the path set above
 from mesh.core.kinds import Role  # noqa: E402
+from mesh.payments.storage.verify import verify_store  # noqa: E402
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate  # noqa: E402
-from mesh.shell.storage.verify import verify_store  # noqa: E402
 from mesh.testing.virtual.authority import VenueAuthority  # noqa: E402
 from tests.support.network.lan import Host, Lan, lan  # noqa: E402
 from tests.support.processes.commands import VENUE  # noqa: E402

@@ -18,9 +18,9 @@ from gateway.settlement.accounting.managed_amounts import ADJUSTMENT, BANK_PAYOU
 from gateway.settlement.accounting.posted_amounts import LOSS, REIMBURSEMENT, AdjustmentReason, PostedAmount, posting_id
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
-from mesh.entries.manager_adjustment import decode_manager_adjustment
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import CORRECTED, MOVED_AWAY
+from mesh.payments.entries.manager_adjustment import decode_manager_adjustment
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS_MAX: Final = int((datetime(9999, 12, 31, tzinfo=UTC) - _EPOCH).total_seconds()) * 1000

@@ -25,10 +25,10 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import close, open_database, open_read_only, select, transaction
 from gateway.upstreams.addresses import is_sales_key
 from mesh.core.certificate import VenueRoot
-from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError, StorageError
-from mesh.views.config.document import VenueConfig
-from mesh.views.wristbands.claims import signed_adjustments
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.wristbands.claims import signed_adjustments
 
 LOCAL_LEDGER_FILE: Final = "backends.db"
 ACCOUNTS_LEDGER_FILE: Final = "backends-accounts.db"

@@ -25,7 +25,7 @@ from gateway.settlement.accounting.posted_amounts import (
 )
 from gateway.settlement.accounting.rebuild import TAP_RULES_VERSION
 from gateway.settlement.storage.database import select
-from mesh.entries.transaction import Transaction
+from mesh.payments.entries.transaction import Transaction
 
 FIRST_RULES: Final = 2
 """The posting rules version of the first outbox. All revisions rise whenever taps are posted differently."""

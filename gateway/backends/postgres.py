@@ -22,7 +22,7 @@ from gateway.backends.sale_event import AnyEvent
 from gateway.upstreams.postgres import PostgresAddress
 from gateway.upstreams.postgres_connection import InterruptibleConnection, describe_error
 from mesh.errors import LocalError
-from mesh.views.config.document import VenueConfig
+from mesh.payments.views.config.document import VenueConfig
 
 if TYPE_CHECKING:
     import psycopg

@@ -21,16 +21,16 @@ from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.storage.database import select
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.catalogue import CATALOGUE
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import SaleBody
-from mesh.entries.staff import STAFF, decode_staff
-from mesh.entries.supplement import SUPPLEMENT, Supplement
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.till import TILL
 from mesh.errors import PeerError
 from mesh.limits import KNOWN_HEADS_MAX
-from mesh.views.lists.staff import StaffView, cashier_names
+from mesh.payments.entries.catalogue import CATALOGUE
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import SaleBody
+from mesh.payments.entries.staff import STAFF, decode_staff
+from mesh.payments.entries.supplement import SUPPLEMENT, Supplement
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.till import TILL
+from mesh.payments.views.lists.staff import StaffView, cashier_names
 
 CONTEXT_TABLES: Final = """
 CREATE TABLE IF NOT EXISTS till_entry (

@@ -1,6 +1,6 @@
 """The sale events that backends can opt in to. docs/openapi/webhooks.yaml defines the fields. No I/O.
 
-An event presents the postings of one SALE entry (`mesh.views.sales.postings`), with sales as positive amounts. It omits
+An event presents the postings of one SALE entry (`views.sales.postings`), with sales as positive amounts. It omits
 the signed entry and the payment references, because they contain voucher numbers and card terminal responses.
 """
 
@@ -17,9 +17,9 @@ from gateway.settlement.accounting.logs import LedgerLog
 from gateway.settlement.accounting.posted_amounts import POSTING_ID_BYTES, posting_id
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import Entry
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import DiscountReason, SaleBody, decode_sale
-from mesh.views.sales.postings import LINE_KINDS, Posting, SalesAccount, sale_postings
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import DiscountReason, SaleBody, decode_sale
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount, sale_postings
 
 JsonRow: TypeAlias = dict[str, str | int | None]
 

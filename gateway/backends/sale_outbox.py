@@ -24,8 +24,8 @@ from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.storage.database import select, transaction
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.entries.definition import InvalidEntry
-from mesh.entries.sale import SALE, SaleBody, decode_sale
+from mesh.payments.entries.definition import InvalidEntry
+from mesh.payments.entries.sale import SALE, SaleBody, decode_sale
 
 PAGE_ROWS_MAX: Final = 4000
 """The lines, discounts and payments after which a page ends, so that a request stays below about 1 MB."""

@@ -21,8 +21,8 @@ from gateway.upstreams.http_errors import RequestFailed
 from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from gateway.upstreams.webhook_auth import WebhookAuth
 from mesh.errors import LocalError
+from mesh.payments.views.config.document import VenueConfig
 from mesh.redaction import redact, redact_address
-from mesh.views.config.document import VenueConfig
 from mesh.web.http import JSON, Request, Response
 
 VERSION: Final = 1

@@ -40,7 +40,7 @@ from gateway.backends.outbox import BackendOutbox
 from gateway.backends.sale_event import AnyEvent, SaleEvent
 from gateway.backends.sale_outbox import SaleOutbox
 from mesh.limits import UPSTREAM_POLL_S
-from mesh.views.config.document import VenueConfig
+from mesh.payments.views.config.document import VenueConfig
 
 _Result = TypeVar("_Result")
 CONTROL_SAMPLES: Final = 4

@@ -16,7 +16,7 @@ from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, RecordAccepted, Replaying, Stopped
 from gateway.fiscal.state import Chain
 from gateway.settlement.fiscal_marks import FiscalAckStore
-from mesh.core.fiscal_mark import FiscalMark, FiscalState, OutageUnderWay
+from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState, OutageUnderWay
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 INTERVAL_S: Final = 10.0

@@ -24,7 +24,7 @@ from gateway.fiscal.resources import ApiError, ApiResource
 from gateway.fiscal.settings import ResolvedId
 from gateway.fiscal.state import Chain, SendMode
 from gateway.fiscal.takeover import LedgerIncomplete
-from mesh.core.fiscal_mark import FiscalMark
+from mesh.payments.formats.fiscal_mark import FiscalMark
 
 IDLE_S: Final = 1.0
 """Polling interval for new sales."""

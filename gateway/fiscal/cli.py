@@ -27,11 +27,11 @@ from gateway.fiscal.status import RejectedReceipt, register_statuses
 from mesh.commands.options import FILE, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.certificate import parse_venue_root
-from mesh.core.csv_export import NumberCell, format_csv
+from mesh.payments.formats.csv_export import NumberCell, format_csv
+from mesh.payments.service.program import metrics_option
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import metrics_option
 from mesh.shell.system.files import read_file, require_absent, write_new_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME

@@ -13,13 +13,13 @@ from itertools import groupby
 
 from gateway.fiscal.formats import format_euros, format_percentage, format_timestamp
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.csv_export import NumberCell
 from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
-from mesh.entries.sale import LineKind, SaleBody
-from mesh.views.register.predecessors import PerpetualTotals
-from mesh.views.sales.postings import Posting, sale_postings
-from mesh.views.sales.totals import sum_totals, vat_by_rate
+from mesh.payments.entries.sale import LineKind, SaleBody
+from mesh.payments.formats.csv_export import NumberCell
+from mesh.payments.views.register.predecessors import PerpetualTotals
+from mesh.payments.views.sales.postings import Posting, sale_postings
+from mesh.payments.views.sales.totals import sum_totals, vat_by_rate
 
 SALE_COLUMNS = (
     *("register", "certificate", "receipt", "time", "line", "what", "quantity", "unit price", "discount", "VAT %"),

@@ -20,9 +20,9 @@ from gateway.fiscal.formats import JsonObject
 from gateway.fiscal.settings import Settings
 from gateway.fiscal_schema import first_violation
 from mesh.core.device_name import check_device_name, plain_name
-from mesh.core.siret import parse_siren, parse_siret
 from mesh.core.text import decode_text
 from mesh.errors import LocalError
+from mesh.payments.formats.siret import parse_siren, parse_siret
 
 _ADDRESS: Final = 'address = { number = "12", street = "quai de Saône", postcode = "69002", city = "Lyon" }'
 _PROPERTIES: Final = 'properties = { legal_form = "SAS", naf_ape_code = "5630Z", social_capital = "10000" }'

@@ -35,12 +35,12 @@ from gateway.settlement.accounting.rows import LogRow
 from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
-from mesh.core.csv_export import NameCell, csv_delimiter, encode_csv, escape_formula
 from mesh.core.entry import Entry, decode_entry, verify_signature
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.entries.catalogue import decode_catalogue
-from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
+from mesh.payments.entries.catalogue import decode_catalogue
+from mesh.payments.entries.sale import decode_sale
+from mesh.payments.formats.csv_export import NameCell, csv_delimiter, encode_csv, escape_formula
 
 _NAME_ESCAPES: Final[Mapping[int, Callable[[str], str]]] = {1: str, 2: escape_formula, 3: NameCell}
 """The way each format of the archive writes names.

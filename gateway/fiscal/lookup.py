@@ -13,7 +13,7 @@ from gateway.fiscal.client import FiscalClient
 from gateway.fiscal.protocol import REJECTED_STATES
 from gateway.fiscal.records import RecordSource, RecordStep
 from gateway.fiscal.resources import ApiError, ApiResource, list_resources, parse_count, send
-from mesh.core.fiscal_mark import FiscalMark
+from mesh.payments.formats.fiscal_mark import FiscalMark
 
 _ENTRY: Final = re.compile(r"((?:[0-9a-f]{2})+)/([0-9]{1,19})/([0-3])")
 _NUMBER_PATHS: Final = (("document", "number"), ("data", "document", "number"), ("details", "properties", "receipt"))

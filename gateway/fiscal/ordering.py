@@ -21,9 +21,9 @@ from typing import TypeAlias
 from mesh.core.chain import Genesis
 from mesh.core.entry import LOG_ID_BYTES, Entry, entry_id
 from mesh.core.kinds import Kind
-from mesh.entries.receipt_print import decode_print
-from mesh.entries.sale import NONCE_BYTES, RECEIPT_SKIP_BLOCK, RECEIPT_SKIP_MIN, SaleBody, decode_sale
 from mesh.errors import PeerError
+from mesh.payments.entries.receipt_print import decode_print
+from mesh.payments.entries.sale import NONCE_BYTES, RECEIPT_SKIP_BLOCK, RECEIPT_SKIP_MIN, SaleBody, decode_sale
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,9 +13,9 @@ from typing import Final
 
 from gateway.fiscal.formats import JsonObject, format_euros
 from gateway.fiscal.settings import WristbandPayment
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.sale import Tender
-from mesh.views.register.voucher_number import MAC_DIGITS, is_voucher_number
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.sale import Tender
+from mesh.payments.views.register.voucher_number import MAC_DIGITS, is_voucher_number
 
 PAYMENTS_MAX: Final = 10
 _CARD_NUMBER: Final = re.compile(r"[*0-9]{4,19}")

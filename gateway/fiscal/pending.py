@@ -18,8 +18,8 @@ from gateway.fiscal.sales_source import LedgerSale, PendingSales
 from gateway.fiscal.state import Chain
 from gateway.fiscal.takeover import LedgerIncomplete, find_processed, find_resubmitted, restore_chain, sale_keys
 from mesh.core.entry import Entry
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.sale import SaleBody
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.sale import SaleBody
 
 _Args = TypeVarTuple("_Args")
 _Result = TypeVar("_Result")

@@ -9,8 +9,8 @@ from gateway.fiscal import cli, service
 from gateway.fiscal.outbox import DIRECTORY, FILE, open_outbox_read_only
 from gateway.fiscal.setup import key_path
 from gateway.settlement.opening import locate_ledger
+from mesh.payments.service.preflight import Parameters, Port, Preflight, optional_port
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.service.preflight import Parameters, Port, Preflight, optional_port
 
 
 def _check(parameters: Parameters) -> list[Port]:

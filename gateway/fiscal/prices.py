@@ -7,8 +7,8 @@ from typing import Final
 
 from gateway.fiscal.formats import format_percentage, sanitise_text
 from gateway.fiscal.records import TEXT_CHARS_MAX
-from mesh.spreadsheets.prices import PriceRow
-from mesh.views.register.open_product import OPEN_PRODUCT
+from mesh.office.spreadsheets.prices import PriceRow
+from mesh.payments.views.register.open_product import OPEN_PRODUCT
 
 FRENCH_RATES: Final = frozenset({2000, 1000, 550, 210})
 """VAT rates of mainland France, in hundredths of a percent."""

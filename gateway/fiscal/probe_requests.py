@@ -19,9 +19,9 @@ from gateway.fiscal.records import Declared
 from gateway.fiscal.replay_hash import replay_hash
 from gateway.fiscal.resources import ApiError, ApiResource, request_with_retries
 from gateway.fiscal.settings import ResolvedId, Settings
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, OrderLine, Tender
-from mesh.views.register.vat import net_amount
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, OrderLine, Tender
+from mesh.payments.views.register.vat import net_amount
 
 _ALPHABETS_DIFFER: Final = frozenset("+/-_")
 """A hash without these characters (about one in four) is identical in both base64 alphabets."""

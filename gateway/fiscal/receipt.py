@@ -14,11 +14,11 @@ from decimal import Decimal
 from typing import Final
 
 from gateway.fiscal.formats import JsonObject, format_euros, format_percentage
-from mesh.entries.sale import LineKind, OrderLine
 from mesh.errors import LocalError
-from mesh.views.register.vat import net_amount
-from mesh.views.sales.postings import receipt_postings
-from mesh.views.sales.totals import SalesTotal, sum_lines, sum_totals
+from mesh.payments.entries.sale import LineKind, OrderLine
+from mesh.payments.views.register.vat import net_amount
+from mesh.payments.views.sales.postings import receipt_postings
+from mesh.payments.views.sales.totals import SalesTotal, sum_lines, sum_totals
 
 _GENERAL_EXEMPTIONS: Final = ("NOT_SUBJECT", "NOT_TAXABLE")
 """In order of preference. Each other code, CAUSE_n, stands for one article of the law."""

@@ -29,11 +29,11 @@ from gateway.fiscal.payments import build_payments
 from gateway.fiscal.receipt import NamedLine, NoVatCode, VatCodes, build_receipt
 from gateway.fiscal.settings import Settings
 from mesh.core.entry import Entry
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody
 from mesh.errors import LocalError
-from mesh.views.register.open_product import OPEN_PRODUCT, open_product
-from mesh.views.register.vat import net_amounts
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody
+from mesh.payments.views.register.open_product import OPEN_PRODUCT, open_product
+from mesh.payments.views.register.vat import net_amounts
 
 TEXT_CHARS_MAX: Final = 256
 INTENTION_LEAD_MS_MAX: Final = 60_000

@@ -24,8 +24,8 @@ from gateway.fiscal.state import Chain
 from gateway.fiscal.takeover import find_processed
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.certificate import VenueRoot
-from mesh.entries.sale import SaleBody
 from mesh.errors import LocalError
+from mesh.payments.entries.sale import SaleBody
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 

@@ -27,8 +27,8 @@ from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import VenueRoot
-from mesh.core.fiscal_mark import FiscalMark
 from mesh.errors import LocalError
+from mesh.payments.formats.fiscal_mark import FiscalMark
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.net.connection import flatten_errors

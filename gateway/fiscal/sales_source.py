@@ -20,10 +20,10 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.entries.catalogue import Catalogue, decode_catalogue
-from mesh.entries.sale import SaleBody, decode_sale
 from mesh.errors import PeerError
-from mesh.views.register.open_product import open_product
+from mesh.payments.entries.catalogue import Catalogue, decode_catalogue
+from mesh.payments.entries.sale import SaleBody, decode_sale
+from mesh.payments.views.register.open_product import open_product
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,8 +18,8 @@ from gateway.fiscal.protocol import RecordRequest
 from gateway.fiscal.records import Declared, RecordStep
 from gateway.fiscal.sales_source import LedgerSale
 from gateway.fiscal.state import Chain, InFlightRequest, Rejection, SendMode
-from mesh.entries.sale import SaleBody
 from mesh.errors import LocalError
+from mesh.payments.entries.sale import SaleBody
 
 
 class LedgerIncomplete(LocalError):

@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from mesh.core.acknowledgement import Acknowledgement, VerifiedAcknowledgement
 from mesh.core.kinds import Lane
 from mesh.limits import ACK_BURST_BYTES_MAX, ACK_BYTES_PER_S_MAX, ACK_DELAY_S_MAX
+from mesh.payments.formats.acknowledgement import Acknowledgement, VerifiedAcknowledgement
 
 
 class AcknowledgementBudget:

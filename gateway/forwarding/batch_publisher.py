@@ -16,11 +16,11 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Protocol
 
 from gateway.forwarding.batch_schedule import BatchSchedule
-from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement
-from mesh.core.acknowledgement_batch import verify_acknowledgement_batch
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.text import format_list
-from mesh.views.device_views import DeviceViews
+from mesh.payments.formats.acknowledgement import Acknowledgement, decode_acknowledgement
+from mesh.payments.formats.acknowledgement_batch import verify_acknowledgement_batch
+from mesh.payments.views.device_views import DeviceViews
 
 _NAMES_MAX: Final = 10
 

@@ -22,8 +22,8 @@ from gateway.upstreams.postgres import PostgresAddress
 from gateway.upstreams.proxy import find_variable, is_excluded, is_local, select_proxy
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
-from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
+from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 
 _NAME = "upstream"
 _STATUS_TIMEOUT_S = 5.0

@@ -18,11 +18,11 @@ from gateway.settlement_api import (
     SuccessionRefused,
     SuccessionRequest,
 )
-from mesh.core.acknowledgement import Acknowledgement, VerifiedAcknowledgement
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.succession import verify_succession
 from mesh.limits import UPSTREAM_RETRY_S_MAX
-from mesh.views.device_views import DeviceViews
+from mesh.payments.formats.acknowledgement import Acknowledgement, VerifiedAcknowledgement
+from mesh.payments.formats.succession import verify_succession
+from mesh.payments.views.device_views import DeviceViews
 
 OVERDUE_S: Final = 60.0
 """The time that another service may lag behind this one before the operator is warned."""

@@ -22,11 +22,11 @@ import trio
 
 from gateway.forwarding.sender import FiscalAcksPublished
 from gateway.settlement_api import StatementPage
-from mesh.core.fiscal_mark import FiscalMark, verify_mark
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import FISCAL_MARK_DELAY_S_MAX, FISCAL_POLL_S
-from mesh.shell.devices.device import Device
+from mesh.payments.formats.fiscal_mark import FiscalMark, verify_mark
+from mesh.payments.running.device import Device
 
 
 class FiscalAckSource(Protocol):

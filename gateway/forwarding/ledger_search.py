@@ -18,9 +18,9 @@ from gateway.upstreams.addresses import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMED
 from gateway.upstreams.discovery import discover_ledgers
 from gateway.upstreams.settlement import SettlementAddress, parse_upstream
 from mesh.core.kinds import Role
-from mesh.core.ledger_address import LEDGER_PORT
-from mesh.entries.health import Fault, FaultCode
-from mesh.shell.service.program import Program
+from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.formats.ledger_address import LEDGER_PORT
+from mesh.payments.service.program import Program
 from mesh.shell.system.alerts import Alert
 
 POLL_S: Final = 0.5

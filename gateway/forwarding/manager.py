@@ -29,10 +29,10 @@ from gateway.forwarding.settlement import DeviceLogs, open_sender
 from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.kinds import SELLING, Lane
-from mesh.entries.health import Fault, FaultCode, to_health_text
 from mesh.errors import StorageError, TapmeshError
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.rules_version import announce_rules_version
+from mesh.payments.entries.health import Fault, FaultCode, to_health_text
+from mesh.payments.running.device import Device
+from mesh.payments.running.rules_version import announce_rules_version
 from mesh.shell.system.alerts import Alert
 
 LEDGER_REOPEN_S: Final = 60.0

@@ -22,7 +22,7 @@ from gateway.forwarding.manager import UpstreamManager
 from gateway.upstreams.addresses import AnyAddress, WebAddress
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.errors import LocalError
-from mesh.shell.devices.device import Device
+from mesh.payments.running.device import Device
 from mesh.shell.monitoring.samples import Metric, MetricType, Sample
 from mesh.shell.system.files import read_file, replace_advisory_file
 

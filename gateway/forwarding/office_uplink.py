@@ -12,12 +12,12 @@ from gateway.forwarding.manager import UpstreamStatus, describe_service
 from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.settlement import DeviceLogs, create_client
 from gateway.upstreams.settlement import SettlementClient, UpstreamRefused, parse_upstream
-from mesh.core.acknowledgement_batch import verify_acknowledgement_batch
 from mesh.core.kinds import Lane
 from mesh.errors import PeerError
 from mesh.limits import ACK_BATCH_LOGS_MAX, UPSTREAM_POLL_S
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.key_distribution import distribute_missing_keys
+from mesh.payments.formats.acknowledgement_batch import verify_acknowledgement_batch
+from mesh.payments.running.device import Device
+from mesh.payments.running.key_distribution import distribute_missing_keys
 
 _UNFINISHED: Final = "the sync has not finished"
 _RETRY_S: Final = 5.0

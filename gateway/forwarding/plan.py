@@ -10,10 +10,10 @@ from typing import Final
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import Role
-from mesh.core.ledger_address import LEDGER_PORT
+from mesh.payments.formats.ledger_address import LEDGER_PORT
+from mesh.payments.service.program import ProgramOptions
+from mesh.payments.views.config.document import VenueConfig
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import ProgramOptions
-from mesh.views.config.document import VenueConfig
 
 LOOPBACK: Final = "127.0.0.1"
 

@@ -19,12 +19,16 @@ from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.settlement_api import HeadsResponse, OfferedBatch, StatementPage, UploadResponse
 from gateway.upstreams.settlement import UpstreamUnavailable
-from mesh.core.acknowledgement import VerifiedAcknowledgement, decode_acknowledgement, verify_acknowledgement
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Lane
-from mesh.core.online_check import verify_check_response
 from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
+from mesh.payments.formats.acknowledgement import (
+    VerifiedAcknowledgement,
+    decode_acknowledgement,
+    verify_acknowledgement,
+)
+from mesh.payments.formats.online_check import verify_check_response
 from mesh.replication.frontier import LogState
 from mesh.shell.net.tls import HandshakeRefused
 

@@ -18,7 +18,7 @@ from gateway.forwarding.metrics import UpstreamMetrics
 from gateway.forwarding.plan import UpstreamPlan, plan_upstreams
 from gateway.upstreams.addresses import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY, AnyAddress, is_backend_only
 from mesh.core.kinds import Role
-from mesh.shell.service.program import Program
+from mesh.payments.service.program import Program
 from mesh.shell.system.output import Json
 
 _PROBLEM_EVENTS: Final = frozenset({"refused", "unreachable", "warning"})

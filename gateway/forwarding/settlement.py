@@ -18,18 +18,18 @@ from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.sender import SenderNotice, ServiceConnected
 from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
-from mesh.core.acknowledgement import decode_acknowledgement
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.chunks import read_chunk
-from mesh.device.upgrades import UpgradeTracker
-from mesh.entries.clocks import LEDGER
-from mesh.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.errors import PeerError, StorageError
+from mesh.payments.device.upgrades import UpgradeTracker
+from mesh.payments.entries.clocks import LEDGER
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
+from mesh.payments.formats.acknowledgement import decode_acknowledgement
+from mesh.payments.running.device import Device
 from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import LogState
-from mesh.shell.devices.device import Device
 from mesh.shell.system.alerts import Alert
 
 

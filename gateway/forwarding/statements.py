@@ -15,9 +15,9 @@ from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
-from mesh.core.online_check import decode_check_request, decode_check_response
-from mesh.entries.fields import BODY, KIND
 from mesh.errors import PeerError
+from mesh.payments.entries.fields import BODY, KIND
+from mesh.payments.formats.online_check import decode_check_request, decode_check_response
 from mesh.replication.frontier import Frontier
 from mesh.replication.priority import Priority, initial_priority
 

@@ -15,7 +15,7 @@ from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.page_holds import PageHold
 from mesh.office.payouts.payee import Payee
-from mesh.views.wristbands.payouts import PayoutState
+from mesh.payments.views.wristbands.payouts import PayoutState
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,8 @@ from mesh.commands.output import echo, exit_on_error
 from mesh.commands.unpublished import office_command
 from mesh.errors import LocalError
 from mesh.office.state import load_office
+from mesh.payments.service.program import EndpointType
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import EndpointType
 from mesh.shell.system.files import require_creatable, write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output, log_to_stderr

@@ -7,7 +7,7 @@ from typing import Final
 from gateway.guest_page.claims import WristbandClaims
 from mesh.messages import _
 from mesh.office.payouts.planning import ClaimHold
-from mesh.views.payable import Hold
+from mesh.payments.views.payable import Hold
 
 _UNCONFIRMED: Final = _(
     "A transaction of this wristband has not been confirmed yet. You need not claim again. If this is still shown in "

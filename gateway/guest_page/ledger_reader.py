@@ -15,9 +15,9 @@ from gateway.guest_page.ledger_source import LedgerSource
 from gateway.guest_page.statement import GuestLedger, Statement
 from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable, RulesRow
 from mesh.core.certificate import VenueRoot
-from mesh.entries.transaction import Transaction
-from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
-from mesh.views.config.document import VenueConfig
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+from mesh.payments.views.config.document import VenueConfig
 
 
 class _RowsUpToHeads:

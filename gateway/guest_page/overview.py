@@ -14,11 +14,11 @@ from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.holds import advise_on, find_holds, will_be_paid
 from gateway.guest_page.ledger_reader import LedgerState
 from gateway.guest_page.statement import Statement
-from mesh.core.currency import Currency
-from mesh.entries.bank_payout import PayoutMethod
 from mesh.messages import _, sentences
-from mesh.views.wristbands.movement_text import describe_movement
-from mesh.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.movement_text import describe_movement
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 _TIME_MS_MAX: Final = 253_370_764_800_000
 """The start of the year 9999. A device with a wrong clock may have signed a time that `datetime` cannot represent."""

@@ -16,9 +16,9 @@ from gateway.guest_page.overview import Wording
 from gateway.guest_page.settings import Organiser
 from mesh.messages import _, render
 from mesh.office.payouts.payee import Payee, PayeeField, format_iban
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.translations import shipped_catalogue
-from mesh.views.config.document import VenueConfig
-from mesh.views.wristbands.number import wristband_number
 from mesh.web.http import Response
 from mesh.web.pages import PAGE_HEADERS
 from mesh.web.templates import render_template

@@ -11,7 +11,7 @@ from gateway.guest_page.claim_store import check_claim_store
 from gateway.guest_page.ledger_reader import LedgerReader
 from gateway.guest_page.opening import open_source
 from gateway.guest_page.settings import read_page_settings
-from mesh.shell.service.preflight import Parameters, Port, Preflight
+from mesh.payments.service.preflight import Parameters, Port, Preflight
 
 
 def _check(parameters: Parameters) -> list[Port]:

@@ -11,11 +11,11 @@ from typing import Final, NamedTuple
 from gateway.guest_page.attempts import AttemptLimit
 from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.ledger_reader import LedgerReader
-from mesh.core.access_code import is_access_code, parse_credentials, printed_code_digest
-from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.office.payouts.guest_page import CODES
 from mesh.office.payouts.printed_codes import wristbands_of
-from mesh.views.wristbands.number import NoSuchWristband, find_wristband
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+from mesh.payments.formats.access_code import is_access_code, parse_credentials, printed_code_digest
+from mesh.payments.views.wristbands.number import NoSuchWristband, find_wristband
 
 _TICKET_DOMAIN: Final = b"tapmesh/guest-ticket/1"
 _TICKET: Final = re.compile("([0-9a-f]{16})[0-9a-f]{32}")

@@ -27,12 +27,12 @@ from gateway.guest_page.pages import PAYEE_FIELDS, Pages, Visit
 from gateway.guest_page.settings import PageSettings
 from gateway.guest_page.sign_in import SignIn
 from gateway.settlement.accounting.rows import LedgerUnavailable
-from mesh.core.access_code import access_link
 from mesh.office.payouts.claim import CLAIM_ID_BYTES, SEED_BYTES, seal_claim
 from mesh.office.payouts.guest_page import CODES, HOLDS
 from mesh.office.payouts.page_holds import decode_holds
 from mesh.office.payouts.payee import BadPayee, Payee, make_payee, parse_email
-from mesh.shell.service.notice_text import unix_ms
+from mesh.payments.formats.access_code import access_link
+from mesh.payments.service.notice_text import unix_ms
 from mesh.web.http import Request, Response
 
 _COOKIE_NAME: Final = "tapmesh_browser"

@@ -9,13 +9,13 @@ from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Lane, Operation
-from mesh.views.night.provisional import find_finality
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.case_status import find_resolution
-from mesh.views.wristbands.decisions import blocking_conflicts
-from mesh.views.wristbands.movements import NEARBY_ENTRIES, Movement, account_history
-from mesh.views.wristbands.payouts import SignedPayout
-from mesh.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.night.provisional import find_finality
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.case_status import find_resolution
+from mesh.payments.views.wristbands.decisions import blocking_conflicts
+from mesh.payments.views.wristbands.movements import NEARBY_ENTRIES, Movement, account_history
+from mesh.payments.views.wristbands.payouts import SignedPayout
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
 
 
 @dataclass(frozen=True, slots=True)

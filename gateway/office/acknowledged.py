@@ -8,10 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from mesh.payments.views.night.presence_problems import STALE_CODES
+from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.files import replace_advisory_file, replace_file
-from mesh.views.night.presence_problems import STALE_CODES
-from mesh.views.night.report import NightReport, Problem, Severity
 
 ACKNOWLEDGED_FILE: Final = "acknowledged-warnings.txt"
 

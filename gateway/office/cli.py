@@ -22,8 +22,8 @@ from mesh.commands.output import exit_on_error
 from mesh.errors import LocalError
 from mesh.office.join_server import WELCOME_PORT, JoinServerOptions
 from mesh.office.location import is_venue, nearby_venues, remember_venue
+from mesh.payments.service.program import EVERY_INTERFACE
 from mesh.shell.net.network import Endpoint, NetworkSettings
-from mesh.shell.service.program import EVERY_INTERFACE
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads
 from mesh.shell.system.output import Output
 

@@ -11,10 +11,10 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
-from mesh.entries.wristband_record import key_id
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.running.device import Device
+from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.system.files import replace_advisory_file
-from mesh.views.device_views import DeviceViews
 
 CONFIRMATIONS_FILE: Final = "confirmed-lists.json"
 

@@ -11,12 +11,12 @@ from mesh.core.device_name import folded_name, matches_search, plain_name
 from mesh.core.kinds import Role
 from mesh.dashboard.sections import device_state
 from mesh.dashboard.text import natural_order
-from mesh.entries.rules import RULES_INITIAL, RULES_LATEST, RULES_WRITERS
 from mesh.office.join_codes import read_code_records
 from mesh.office.join_server import unused_codes
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST, RULES_WRITERS
+from mesh.payments.views.night.report import BY_COURIER, Presence
+from mesh.payments.views.night.undelivered import locate_devices
 from mesh.shell.identity.authority import Authority
-from mesh.views.night.report import BY_COURIER, Presence
-from mesh.views.night.undelivered import locate_devices
 
 STATES: Final = {
     "waiting": "Waiting to join",

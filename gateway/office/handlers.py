@@ -14,10 +14,10 @@ from gateway.office.office import Office
 from gateway.office.progress import Progress
 from gateway.office.replica import Replica
 from mesh.errors import LocalError
-from mesh.formatting.labels import format_local_minute
 from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.messages import capitalise, with_full_stop
-from mesh.spreadsheets.workbook import is_workbook
+from mesh.office.spreadsheets.workbook import is_workbook
+from mesh.payments.formatting.labels import format_local_minute
 from mesh.web.templates import render_template
 
 

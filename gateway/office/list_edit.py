@@ -12,12 +12,12 @@ from dataclasses import dataclass
 
 from gateway.office.handlers import Submission
 from mesh.core.device_name import plain_name
-from mesh.entries.catalogue import time_heading
 from mesh.errors import LocalError
 from mesh.office.list_table import ListTable
-from mesh.spreadsheets.grid import quoted
-from mesh.spreadsheets.staff import NEW_PIN
-from mesh.spreadsheets.values import parse_time_range
+from mesh.office.spreadsheets.grid import quoted
+from mesh.office.spreadsheets.staff import NEW_PIN
+from mesh.office.spreadsheets.values import parse_time_range
+from mesh.payments.entries.catalogue import time_heading
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from collections.abc import Collection
 from gateway.office.confirmations import list_versions
 from gateway.office.handlers import Visit
 from mesh.dashboard.text import natural_order
+from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.views.device_views import DeviceViews
 
 
 def list_status(visit: Visit, views: DeviceViews) -> tuple[list[str], list[tuple[str, Collection[str]]]]:

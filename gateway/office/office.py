@@ -18,12 +18,12 @@ from gateway.office.sync import POLL_S, BackgroundSync
 from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
 from mesh.office.tickets.shop_list import ShopList
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.report import DeviceState
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import NetworkSettings
 from mesh.shell.system.lock import share_directory
-from mesh.views.config.document import VenueConfig
-from mesh.views.night.report import DeviceState
 
 BACKUP_PENDING_FILE: Final = "backup-pending"
 _STOP_S_MAX: Final = 10.0

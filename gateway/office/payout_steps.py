@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from mesh.office.payouts.runs import Run
-from mesh.views.wristbands.payouts import PayoutState
+from mesh.payments.views.wristbands.payouts import PayoutState
 
 
 class Status(StrEnum):

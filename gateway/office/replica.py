@@ -22,16 +22,16 @@ from gateway.office.sync import BackgroundSync
 from mesh.dashboard.feed import CPU_SHARE_MAX
 from mesh.errors import LocalError
 from mesh.office.state import NoDocument
+from mesh.payments.service.night import open_night
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.assemble import NightReporter
+from mesh.payments.views.night.faults import StoredHoldings
+from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.reports.top_up_search import TopUpIndex
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.service.night import open_night
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
 from mesh.shell.system.wal import truncate_wal, wal_bytes
-from mesh.views.config.document import VenueConfig
-from mesh.views.night.assemble import NightReporter
-from mesh.views.night.faults import StoredHoldings
-from mesh.views.night.report import NightReport
-from mesh.views.reports.top_up_search import TopUpIndex
 
 WAIT_S: Final = 0.5
 """How long a page waits for a newer snapshot, if one can be ready by then."""

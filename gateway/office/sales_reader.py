@@ -13,20 +13,20 @@ from typing import Final
 from gateway.office.progress import Progress
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, place_adjustments
 from gateway.settlement.reports.takings_index import TakingsIndex
-from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.office.payouts.planning import event_config
-from mesh.views.lists.staff import cashier_names
-from mesh.views.night.adjustments import night_adjustments
-from mesh.views.night.drawers import adjust_drawers, drawer_shifts, drawers_of_night
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import find_nights
-from mesh.views.night.provisional import Finality, find_finality
-from mesh.views.night.registers import read_registers
-from mesh.views.night.report import Drawer
-from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
-from mesh.views.register.sales import ProductNameLookup, product_names
-from mesh.views.reports.top_up_search import TopUpIndex
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.lists.staff import cashier_names
+from mesh.payments.views.night.adjustments import night_adjustments
+from mesh.payments.views.night.drawers import adjust_drawers, drawer_shifts, drawers_of_night
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.provisional import Finality, find_finality
+from mesh.payments.views.night.registers import read_registers
+from mesh.payments.views.night.report import Drawer
+from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
+from mesh.payments.views.register.sales import ProductNameLookup, product_names
+from mesh.payments.views.reports.top_up_search import TopUpIndex
 
 CACHE_DIRECTORY: Final = "sales-cache"
 TURN_CPU_S: Final = 5.0

@@ -26,7 +26,7 @@ from gateway.office.office import Office
 from gateway.office.progress import describe_failure
 from gateway.office.replica import StillLoading
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
-from mesh.shell.service.status_text import format_duration
+from mesh.payments.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response
 from mesh.web.origin import is_own_host, is_same_origin

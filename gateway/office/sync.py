@@ -24,11 +24,11 @@ from mesh.office.ledger_link import THE_LEDGER, sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import recover_registry
 from mesh.office.venue import build_bootstrap
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.service.status import StatusReporter
+from mesh.payments.service.status_socket import StatusSocketError, serve_status
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.net.network import Network, NetworkSettings
-from mesh.shell.service.status import StatusReporter
-from mesh.shell.service.status_socket import StatusSocketError, serve_status
 from mesh.shell.system.files import replace_advisory_file
 from mesh.shell.system.lock import StoreInUse, is_awaited, is_locked, lock_directory
 

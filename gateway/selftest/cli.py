@@ -14,10 +14,10 @@ from gateway.selftest.scenarios import TESTS, SelftestResult, SelftestRunner, Se
 from gateway.selftest.web_shop import ORDER_PREFIX, ShopClient
 from gateway.settlement.options import SHOP_PORT
 from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
-from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.settings import read_settings
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.service.device_directory import DeviceDirectory
+from mesh.payments.service.settings import read_settings
 from mesh.shell.system.output import Output
 
 _METHODS: Final = {"cash": PaymentMethod.CASH, "card": PaymentMethod.CARD, "wristband": PaymentMethod.WRISTBAND}

@@ -20,9 +20,9 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import DeviceCertificate, parse_venue_root
-from mesh.core.currency import Currency
 from mesh.core.device_name import same_device_name
 from mesh.errors import LocalError
+from mesh.payments.formats.currency import Currency
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate
 
 _INIT_COMMAND: Final = "tapmesh venue init ./test-event --test-event --name Test --zone test --per-tap-cap 50"

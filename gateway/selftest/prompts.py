@@ -14,9 +14,9 @@ from enum import StrEnum
 from typing import Final
 
 from mesh.core.text import LineDecoder
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
 from mesh.limits import COMMAND_BYTES_MAX
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import STANDARD_INPUT
 

@@ -22,9 +22,9 @@ from gateway.selftest.prompts import METHOD_PHRASES, OperatorAction, OperatorAct
 from gateway.selftest.snapshot import ReceivedSale, RegisterSnapshot
 from gateway.selftest.web_shop import ShopClient
 from gateway.settlement.accounting.stock import ProductStock
-from mesh.core.currency import Currency
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formats.currency import Currency
 
 POLL_S: Final = 0.5
 """Ledger polling interval."""

@@ -14,10 +14,10 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.end import decode_end
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import SaleBody, decode_sale
 from mesh.errors import PeerError
+from mesh.payments.entries.end import decode_end
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import SaleBody, decode_sale
 
 
 @dataclass(frozen=True, slots=True)

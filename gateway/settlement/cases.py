@@ -11,7 +11,7 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import VenueRoot
-from mesh.views.wristbands.cases import CaseSource
+from mesh.payments.views.wristbands.cases import CaseSource
 
 
 def open_ledger_cases(directory: Path, root: VenueRoot) -> AbstractContextManager[CaseSource] | None:

@@ -22,10 +22,10 @@ from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.tables import Tables
 from mesh.errors import StorageError, TapmeshError
+from mesh.payments.views.night.faults import StoredHoldings
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.views.night.faults import StoredHoldings
 
 VIEWS_FILE: Final = "settlement-views.db"
 SERVICE_LAG_ENTRIES: Final = 4_000

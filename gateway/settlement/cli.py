@@ -30,21 +30,21 @@ from gateway.settlement.storage.store import LedgerStore
 from mesh.commands.options import check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.running import run_interruptible
-from mesh.core.csv_export import encode_csv
 from mesh.errors import LocalError, StorageError
-from mesh.formatting.table import join_sections
+from mesh.payments.formats.csv_export import encode_csv
+from mesh.payments.formatting.table import join_sections
+from mesh.payments.service.program import EndpointType, metrics_option
+from mesh.payments.service.settings import SETTINGS_FILE
+from mesh.payments.service.status_text import TEST_EVENT
+from mesh.payments.views.night.provisional import Finality
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import EndpointType, metrics_option
-from mesh.shell.service.settings import SETTINGS_FILE
-from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
-from mesh.views.night.provisional import Finality
 
 _DIRECTORY = click.option(
     "--dir",

@@ -7,10 +7,10 @@ from typing import Final
 from gateway.settlement.opening import configured_database, locate_ledger
 from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement.storage.store import LedgerStore
-from mesh.core.join import roles_problem
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
+from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
+from mesh.payments.formats.join import roles_problem
 from mesh.shell.identity.keys import Identity
 
 _NAME: Final = "ledger"

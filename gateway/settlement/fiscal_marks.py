@@ -15,13 +15,13 @@ from pathlib import Path
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.store import LedgerStore
-from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.certificate import VenueRoot
-from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError
 from mesh.limits import ACKS_PER_RESPONSE_MAX
-from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
+from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
+from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
+from mesh.payments.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 
 
 class FiscalAckRegression(LocalError):

@@ -10,8 +10,8 @@ from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
+from mesh.payments.service.settings import SETTINGS_FILE, BadSettings, read_settings
 from mesh.redaction import redact_address
-from mesh.shell.service.settings import SETTINGS_FILE, BadSettings, read_settings
 
 if TYPE_CHECKING:
     from gateway.settlement.postgres.store import PostgresStore

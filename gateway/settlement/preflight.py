@@ -9,9 +9,9 @@ from gateway.settlement import cli
 from gateway.settlement.api.server import require_settlement
 from gateway.settlement.api.shop import LOOPBACK, SECRET_FILE, read_shop_secrets
 from gateway.settlement.opening import parse_database_address
+from mesh.payments.service.preflight import Parameters, Port, Preflight, optional_port
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.preflight import Parameters, Port, Preflight, optional_port
 
 
 def check_shop(parameters: Parameters) -> list[Port]:

@@ -18,11 +18,11 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.storage import database
 from gateway.settlement.storage.schema import clear_derived_tables, create_missing_tables
 from mesh.core.certificate import VenueRoot
-from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.lists.stock import StockMovement
-from mesh.views.wristbands.account import ConflictBranches
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.lists.stock import StockMovement
+from mesh.payments.views.wristbands.account import ConflictBranches
 
 _SELECT_ALL: Final[dict[type, str]] = {
     rows.LogRow: "SELECT number, log_id, genesis, contested_from, entries, changed FROM log ORDER BY number",

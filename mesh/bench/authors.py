@@ -14,7 +14,7 @@ from mesh.core.chain import NONCE_BYTES, KnownHead, PackedBatch, encode_batch, e
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag, flagged_nonce
-from mesh.entries.wristband_record import key_id
+from mesh.payments.entries.wristband_record import key_id
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.storage.store import BatchStore, Durability
 

@@ -24,10 +24,10 @@ import trio
 from mesh.core.chain import encode_batch, split_batch, validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Kind
-from mesh.entries.tap_body import decode_taps
 from mesh.node.host import IndexHost
 from mesh.node.index import CHECKPOINT_FORMAT
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.entries.tap_body import decode_taps
+from mesh.payments.running.device import Device, open_device
 from mesh.shell.devices.host import Host, open_host
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings

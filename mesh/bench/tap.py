@@ -23,12 +23,12 @@ from mesh.bench.tap_process import ReaderJob
 from mesh.bench.workload import EVENT, BenchVenue, BenchWristband, WorkloadSize
 from mesh.bench.wristband import CARD_MAC_KEY
 from mesh.core.kinds import Role
-from mesh.core.wristband_id import KEYED_SERIAL, card_id
 from mesh.errors import LocalError
+from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
+from mesh.payments.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields
 from mesh.shell.devices.checkpoints import BULK_FACTOR
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields
 from reader.chips.image import blank_image
 from reader.chips.timing import LAYOUTS, Chip
 

@@ -31,13 +31,13 @@ import trio
 from mesh.bench.disk import FLASH_VFS, flash_vfs
 from mesh.bench.wristband import bench_chip_keys, driver_for, issued_image
 from mesh.core.kinds import Operation
-from mesh.entries.catalogue import Product
-from mesh.entries.latency_body import STAGES, Measure, TapTimes
 from mesh.errors import LocalError
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.entries.catalogue import Product
+from mesh.payments.entries.latency_body import STAGES, Measure, TapTimes
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.service.notice_text import author_name
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.service.notice_text import author_name
 from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from reader.chips.emulator import ActiveChip

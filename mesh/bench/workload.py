@@ -15,14 +15,14 @@ from typing import Final
 from mesh.bench.authors import Author, Commit, OpenLog, write_commits
 from mesh.core.chain import NONCE_BYTES, encode_genesis
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries import wristband_record
-from mesh.entries.packed_record import mac
-from mesh.entries.tap_body import TapBody
 from mesh.limits import BATCH_ENTRIES_MAX
+from mesh.payments.entries import wristband_record
+from mesh.payments.entries.packed_record import mac
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.testing.virtual.authority import VenueAuthority
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 
 NOON_MS: Final = 1_790_000_000_000
 TAPS_PER_S: Final = 89

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from mesh.core.chip_keys import KEY_NUMBERS, MASTER_BYTES, ChipKeys
-from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
+from mesh.payments.entries.packed_record import CARD_MAC_KEY_BYTES
+from mesh.payments.formats.chip_keys import KEY_NUMBERS, MASTER_BYTES, ChipKeys
 from reader.card import record_of
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import CardImage, blank_image

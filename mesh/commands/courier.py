@@ -17,9 +17,9 @@ from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
+from mesh.payments.service.preflight import Preflight, check_device_program
+from mesh.payments.service.program import Program, ProgramOptions, check_zone, device_options, run_program
 from mesh.replication.frontier import entry_count
-from mesh.shell.service.preflight import Preflight, check_device_program
-from mesh.shell.service.program import Program, ProgramOptions, check_zone, device_options, run_program
 from mesh.shell.system.files import read_text_file, write_new_file
 from mesh.translations import LANGUAGES, load_catalogue
 
@@ -53,7 +53,7 @@ def poster_command(settings: Path, out: Path, texts: str) -> None:
 
     SETTINGS is the hostapd.conf of the bars' access points, which supplies the network name and password.
     """
-    from mesh.courier.payments.poster import render_poster  # noqa: PLC0415
+    from mesh.payments.courier.poster import render_poster  # noqa: PLC0415
 
     with exit_on_error():
         text = read_text_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings")

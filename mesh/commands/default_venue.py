@@ -8,7 +8,7 @@ import click
 
 from mesh.errors import LocalError
 from mesh.office.location import is_venue, last_venue, nearby_venues
-from mesh.shell.service.settings import VENUE_VARIABLE
+from mesh.payments.service.settings import VENUE_VARIABLE
 
 
 class NoVenue(LocalError):

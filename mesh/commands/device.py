@@ -15,14 +15,14 @@ from mesh.commands.settings import settings_command
 from mesh.core.certificate import parse_venue_root
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_count
-from mesh.formatting.labels import describe_device, format_entries
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.office.venue import accept_response
+from mesh.payments.formatting.labels import describe_device, format_entries
+from mesh.payments.running import clock
+from mesh.payments.storage.quarantine import quarantine_replica
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
-from mesh.shell.storage.quarantine import quarantine_replica
-from mesh.shell.system import clock
 from mesh.shell.system.files import read_file
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 

@@ -19,18 +19,18 @@ from mesh.commands.unpublished import office_command, report_unpublished
 from mesh.core.enrolment import parse_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError, TapmeshError
-from mesh.formatting.labels import format_entries
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.office.location import is_venue
+from mesh.payments.formatting.labels import format_entries
+from mesh.payments.service.bootstrap_import import submit_bootstrap
+from mesh.payments.service.entry_loader import LoadResult, load_entries
+from mesh.payments.storage.quarantine import QUARANTINED_NAME
+from mesh.payments.storage.read_only import STORE_FILES
+from mesh.payments.storage.salvage import LEDGER_FILE, is_database
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import Identity, load_identity, read_device_certificates
-from mesh.shell.service.bootstrap_import import submit_bootstrap
-from mesh.shell.service.entry_loader import LoadResult, load_entries
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.damage import MARKER_SUFFIX
-from mesh.shell.storage.quarantine import QUARANTINED_NAME
-from mesh.shell.storage.read_only import STORE_FILES
-from mesh.shell.storage.salvage import LEDGER_FILE, is_database
 from mesh.shell.system.files import read_file
 from mesh.shell.system.garbage_collector import share_heap_between_threads
 from mesh.shell.system.lock import StoreInUse

@@ -15,12 +15,12 @@ from mesh.commands.doctor_programs import check_programs, parse_invocation, sele
 from mesh.commands.inspection import print_json
 from mesh.commands.options import dir_option
 from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo, exit_on_error
-from mesh.shell.doctor import device
-from mesh.shell.doctor.checks import NOT_READY, READY, Diagnosis, DoctorCheck, ExaminedDevice, Severity, is_ready
-from mesh.shell.doctor.network import check_network
-from mesh.shell.doctor.permissions import check_permissions
+from mesh.payments.doctor import device
+from mesh.payments.doctor.checks import NOT_READY, READY, Diagnosis, DoctorCheck, ExaminedDevice, Severity, is_ready
+from mesh.payments.doctor.network import check_network
+from mesh.payments.doctor.permissions import check_permissions
+from mesh.payments.service.settings import DeviceSettings
 from mesh.shell.identity.keys import Identity
-from mesh.shell.service.settings import DeviceSettings
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Json
 

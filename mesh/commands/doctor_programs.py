@@ -1,7 +1,7 @@
 """The `tapmesh doctor` check that a device's programs would start.
 
 It parses each program's real command, with the device's settings, and runs the program's own validation
-(:mod:`mesh.shell.service.preflight`).
+(:mod:`mesh.payments.service.preflight`).
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from click.core import ParameterSource
 from mesh.commands.settings import with_settings
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, StorageError, TapmeshError
+from mesh.payments.doctor import ports, processes
+from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity, read_lock_owner
+from mesh.payments.service.preflight import Port, Preflight, load_preflight
+from mesh.payments.service.settings import BY_PARAMETER, SettingValue
 from mesh.redaction import redact
-from mesh.shell.doctor import ports, processes
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, read_lock_owner
-from mesh.shell.service.preflight import Port, Preflight, load_preflight
-from mesh.shell.service.settings import BY_PARAMETER, SettingValue
 from mesh.shell.system.garbage_collector import importing_without_collection
 
 _NAME: Final = "program"

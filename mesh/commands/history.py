@@ -1,6 +1,6 @@
 """`tapmesh device history`: report the recovered and the missing transactions of a device that lost its disk.
 
-:mod:`mesh.views.monitoring.lost_devices` defines the categories.
+:mod:`mesh.payments.views.monitoring.lost_devices` defines the categories.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from mesh.commands.inspection import PartlyUnreadableStore
 from mesh.commands.options import EXISTING_DIRECTORY
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.text import format_count
-from mesh.entries.definition import DisplayValue as Field
-from mesh.formatting.labels import format_time, money_format, total_label
-from mesh.shell.devices.lost_disk import LostDeviceHistory, recover_history
-from mesh.views.monitoring.lost_devices import (
+from mesh.payments.entries.definition import DisplayValue as Field
+from mesh.payments.formatting.labels import format_time, money_format, total_label
+from mesh.payments.running.lost_disk import LostDeviceHistory, recover_history
+from mesh.payments.views.monitoring.lost_devices import (
     OperationTotal,
     RecoveredLog,
     RecoveryReport,
     UnverifiedRecord,
     WitnessedGap,
 )
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.number import wristband_number
 
 
 @click.command("history")

@@ -12,14 +12,14 @@ import click
 from mesh.commands.options import DIRECTORY, interface_option, signer_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
-from mesh.core.join_code import parse_code
 from mesh.core.kinds import Role
-from mesh.core.programs import program_for
-from mesh.formatting.labels import describe_device, format_entries
+from mesh.payments.formats.join_code import parse_code
+from mesh.payments.formats.programs import program_for
+from mesh.payments.formatting.labels import describe_device, format_entries
+from mesh.payments.join.client import JoinResult, join_venue
+from mesh.payments.service.program import EndpointType
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
-from mesh.shell.join.client import JoinResult, join_venue
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import EndpointType
 
 DEVICE_DIRECTORY: Final = Path("/var/lib/tapmesh/device")
 

@@ -22,12 +22,12 @@ from mesh.commands.inspection import (
 from mesh.commands.output import exit_on_error
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
-from mesh.entries.latency import TAIL_QUANTILE, LatencyStats
-from mesh.entries.latency_body import CAUSES, STAGES, Measure
 from mesh.errors import LocalError
-from mesh.shell.storage.read_only import inspect_directory
+from mesh.payments.entries.latency import TAIL_QUANTILE, LatencyStats
+from mesh.payments.entries.latency_body import CAUSES, STAGES, Measure
+from mesh.payments.storage.read_only import inspect_directory
+from mesh.payments.views.monitoring.latency import LatencyView, ReaderLatency
 from mesh.shell.system.output import Json
-from mesh.views.monitoring.latency import LatencyView, ReaderLatency
 
 FOLLOW_INTERVAL_S: Final = 2.0
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}

@@ -9,8 +9,8 @@ from typing import Final
 
 import plotille
 
-from mesh.entries.latency import LatencyStats
-from mesh.entries.latency_body import Measure
+from mesh.payments.entries.latency import LatencyStats
+from mesh.payments.entries.latency_body import Measure
 
 CURVES: Final = (("whole tap", "t", "cyan", Measure.TOTAL), ("software overhead", "o", "magenta", Measure.OWN))
 _AXIS_COLUMNS: Final = 13

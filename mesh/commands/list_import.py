@@ -13,8 +13,8 @@ from mesh.commands.output import is_declined
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.office.list_import import PricePreview
+from mesh.office.spreadsheets.workbook import is_workbook
 from mesh.shell.system.files import open_file, read_file
-from mesh.spreadsheets.workbook import is_workbook
 
 _SIGNATURE_BYTES: Final = 8
 

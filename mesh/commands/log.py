@@ -12,14 +12,14 @@ from mesh.commands.options import FILE, existing_dir_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
-from mesh.entries.definition import DisplayValue
-from mesh.entries.table import entry_fields, kind_name
 from mesh.errors import PeerError, StorageError
-from mesh.formatting.labels import format_time
+from mesh.payments.entries.definition import DisplayValue
+from mesh.payments.entries.table import entry_fields, kind_name
+from mesh.payments.formatting.labels import format_time
+from mesh.payments.storage.read_only import InspectedEntry, InspectedLog, StoreInspector, find_log, inspect_directory
+from mesh.payments.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
 from mesh.replication.trust import LogTrust
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.storage.read_only import InspectedEntry, InspectedLog, StoreInspector, find_log, inspect_directory
-from mesh.shell.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
 from mesh.shell.system.output import Json
 
 _JSON = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")

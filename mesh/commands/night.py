@@ -11,11 +11,11 @@ import click
 from mesh.commands.inspection import print_json
 from mesh.commands.output import echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
-from mesh.formatting.night import night_lines
-from mesh.shell.service.night import read_night
+from mesh.payments.formatting.night import night_lines
+from mesh.payments.service.night import read_night
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.report import NightReport
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.views.night.assemble import night_report
-from mesh.views.night.report import NightReport
 
 EXIT_INCOMPLETE: Final = 6
 WAIT_POLL_S: Final = 1.0

@@ -14,20 +14,20 @@ from mesh.commands.options import FILE
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
-from mesh.entries.night import NIGHT_ENDERS
-from mesh.formatting.labels import format_local_minute
-from mesh.formatting.night import night_lines
-from mesh.shell.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
+from mesh.payments.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
+from mesh.payments.entries.night import NIGHT_ENDERS
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.formatting.night import night_lines
+from mesh.payments.service.night import open_holdings
+from mesh.payments.service.night_archive import archive_night
+from mesh.payments.views.night.division import Night
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.remedies import Remedies
+from mesh.payments.views.night.report import NightReport
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.service.night import open_holdings
-from mesh.shell.service.night_archive import archive_night
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.views.night.division import Night
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import current_night, find_nights
-from mesh.views.night.remedies import Remedies
-from mesh.views.night.report import NightReport
 
 
 @click.command()

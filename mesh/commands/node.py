@@ -7,11 +7,11 @@ from typing import Final
 import click
 
 from mesh.commands.output import exit_on_error
-from mesh.shell.service.notice_text import device_name
-from mesh.shell.service.preflight import Preflight, check_device_program
-from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
-from mesh.shell.service.status import night_fields
-from mesh.shell.service.status_text import describe_night
+from mesh.payments.service.notice_text import device_name
+from mesh.payments.service.preflight import Preflight, check_device_program
+from mesh.payments.service.program import Program, ProgramOptions, device_options, run_program
+from mesh.payments.service.status import night_fields
+from mesh.payments.service.status_text import describe_night
 
 
 @click.group()

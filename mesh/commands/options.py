@@ -7,7 +7,7 @@ import click
 from mesh.commands.default_venue import default_venue
 from mesh.commands.output import exit_on_error
 from mesh.office.location import remember_venue
-from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.payments.service.device_directory import DeviceDirectory
 from mesh.shell.system.files import require_absent
 
 DIRECTORY = DeviceDirectory()

@@ -14,27 +14,33 @@ from mesh.commands.inspection import PartlyUnreadableStore, print_json
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_source, source_options
-from mesh.core.csv_export import encode_csv
-from mesh.core.currency import Currency
 from mesh.core.kinds import Role
 from mesh.core.text import display_width
-from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
-from mesh.formatting.giveaways import format_giveaways
-from mesh.formatting.labels import format_local_minute, format_time
-from mesh.formatting.sales_table import format_sales
-from mesh.formatting.table import format_section, format_table, join_sections
+from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.payments.formats.csv_export import encode_csv
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.giveaways import format_giveaways
+from mesh.payments.formatting.labels import format_local_minute, format_time
+from mesh.payments.formatting.sales_table import format_sales
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.storage.register_logs import read_journals
+from mesh.payments.storage.stored_finality import read_scope
+from mesh.payments.views.night.provisional import Finality, find_finality
+from mesh.payments.views.night.scope import Scope, find_scope
+from mesh.payments.views.register import z_report
+from mesh.payments.views.register.sales import COLUMNS, SalesGroup, format_plain_amount, sales_rows
+from mesh.payments.views.reports.journals import (
+    JournalSource,
+    RegisterJournal,
+    RegisterJournals,
+    ReportedDay,
+    build_journals,
+)
+from mesh.payments.views.reports.labels import product_title, rate_title, register_labels
+from mesh.payments.views.sales.totals import SalesTotal
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.storage.register_logs import read_journals
-from mesh.shell.storage.stored_finality import read_scope
 from mesh.shell.system.files import write_new_file
-from mesh.views.night.provisional import Finality, find_finality
-from mesh.views.night.scope import Scope, find_scope
-from mesh.views.register import z_report
-from mesh.views.register.sales import COLUMNS, SalesGroup, format_plain_amount, sales_rows
-from mesh.views.reports.journals import JournalSource, RegisterJournal, RegisterJournals, ReportedDay, build_journals
-from mesh.views.reports.labels import product_title, rate_title, register_labels
-from mesh.views.sales.totals import SalesTotal
 
 
 class ZReportMismatch(PeerError):

@@ -15,14 +15,14 @@ from mesh.commands.inspection import resolve_device_directory
 from mesh.commands.output import exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
-from mesh.formatting.labels import format_local_minute
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.scope import CORRECTIONS, NightChoice
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.service.night import open_holdings
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.scope import CORRECTIONS, NightChoice
 
 if TYPE_CHECKING:
-    from mesh.shell.archive.archive import OpenArchive
+    from mesh.payments.archive.archive import OpenArchive
 
 _ARCHIVE_SUFFIX: Final = ".zip"
 
@@ -107,7 +107,7 @@ def open_verified_archive(request: ReportRequest) -> Iterator[OpenArchive]:
     """Verify an archive, and say on standard error who signed it and whether its venue was confirmed."""
     # These imports would take a tenth of the time that `tapmesh night` has.
     from mesh.commands.progress import progress_bar  # noqa: PLC0415
-    from mesh.shell.archive.archive import open_archive, read_stated_root  # noqa: PLC0415
+    from mesh.payments.archive.archive import open_archive, read_stated_root  # noqa: PLC0415
 
     path, root_file, _ = request
     if root_file is None:

@@ -1,7 +1,7 @@
 """Option defaults from environment variables and settings files, and `tapmesh device settings`.
 
 :func:`with_settings` is applied to every command as it is loaded, and recognises options by their parameter names.
-`--dir` is parsed first because it locates the device's file. :mod:`mesh.shell.service.settings` defines the settings.
+`--dir` is parsed first because it locates the device's file. :mod:`.service.settings` defines the settings.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ import click
 
 from mesh.commands.output import EXIT_LOCAL, echo, echo_lines, exit_on_error
 from mesh.core.text import printable
-from mesh.formatting.table import format_table
+from mesh.payments.formatting.table import format_table
+from mesh.payments.service import settings
 from mesh.redaction import redact, redact_address
-from mesh.shell.service import settings
 
 _NOT_SET: Final = "not set: the program's default"
 _SERVICE_COMMAND: Final = "run"
@@ -84,7 +84,7 @@ def settings_command(directory: Path, in_json: bool) -> None:
     against each other and against this machine.
     """
     # Every command imports this module.
-    from mesh.shell.doctor.settings import default_zone, invalid_settings  # noqa: PLC0415
+    from mesh.payments.doctor.settings import default_zone, invalid_settings  # noqa: PLC0415
 
     with exit_on_error():
         loaded = settings.read_settings(directory)

@@ -8,7 +8,7 @@ from typing import Any
 import click
 from click.decorators import FC
 
-from mesh.views.config.setting_types import FLAG, Setting
+from mesh.payments.views.config.setting_types import FLAG, Setting
 
 
 def setting_options(*settings: Setting, required: bool = False) -> Callable[[FC], FC]:

@@ -1,5 +1,5 @@
 """Store-and-forward replication through untrusted phones, which keep encrypted log chunks in their browsers.
 
 Read `policy` (what an application supplies), `parcels` (the format), `priorities` and `load` (what travels), `exchange`
-(one visit), `endpoints` (HTTP) and `phone.js`. None of them imports `payments`. docs/spec/bundle.md is normative.
+(one visit), `endpoints` (HTTP) and `phone.js`. docs/spec/bundle.md is normative.
 """

@@ -17,11 +17,11 @@ from mesh.commands.output import exit_on_error
 from mesh.dashboard.feed import ReportFeed
 from mesh.dashboard.metrics import monitor_feed
 from mesh.dashboard.server import TOKEN_FILE, DashboardEndpoint, DashboardServer, open_endpoint
+from mesh.payments.service.night import read_night
+from mesh.payments.service.program import EndpointType, metrics_option
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.night import read_night
-from mesh.shell.service.program import EndpointType, metrics_option
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_output import queue_standard_output

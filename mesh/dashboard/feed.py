@@ -13,8 +13,8 @@ import trio
 
 from mesh.dashboard.page import headline, render_page
 from mesh.errors import TapmeshError
+from mesh.payments.views.night.report import NightReport
 from mesh.shell.system.output import log_to_stderr
-from mesh.views.night.report import NightReport
 
 PAUSE_S_MIN: Final = 1.5
 CPU_SHARE_MAX: Final = 0.2

@@ -15,9 +15,9 @@ from mesh.dashboard import sections
 from mesh.dashboard.text import amount, clock, name_list
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
-from mesh.views.night.faults import FAULT_CODES
-from mesh.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
-from mesh.views.night.report import BY_COURIER, DeviceState, NightReport, Problem, Severity
+from mesh.payments.views.night.faults import FAULT_CODES
+from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
+from mesh.payments.views.night.report import BY_COURIER, DeviceState, NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
 Remedy: TypeAlias = Callable[[str], Content]

@@ -6,7 +6,7 @@ from typing import Final
 
 from mesh.dashboard.cli import dashboard
 from mesh.dashboard.server import CERTIFICATE_FILE, TOKEN_FILE, TOKEN_MEANING
-from mesh.shell.service.preflight import Parameters, Port, Preflight, optional_port
+from mesh.payments.service.preflight import Parameters, Port, Preflight, optional_port
 from mesh.web.access import check_token
 from mesh.web.tls import check_certificate
 

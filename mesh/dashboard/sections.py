@@ -8,9 +8,9 @@ from typing import Final, TypeVar
 from mesh.core.text import format_count
 from mesh.dashboard.text import amount, clock, name_list, natural_order
 from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, is_forwarding, lag_by_serial, lamp
-from mesh.views.monitoring.urgent_updates import UpdateType
-from mesh.views.night.backlogs import describe_updates
-from mesh.views.night.report import (
+from mesh.payments.views.monitoring.urgent_updates import UpdateType
+from mesh.payments.views.night.backlogs import describe_updates
+from mesh.payments.views.night.report import (
     BY_COURIER,
     Case,
     CaseTap,
@@ -24,7 +24,7 @@ from mesh.views.night.report import (
     SellingDevice,
     ZoneBacklog,
 )
-from mesh.views.reports.labels import LOSS_LABELS
+from mesh.payments.views.reports.labels import LOSS_LABELS
 from mesh.web.markup import Content, Markup, tag
 
 ROWS_MAX: Final = 300

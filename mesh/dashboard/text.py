@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from mesh.core.currency import Currency
-from mesh.views.night.report import NightReport
-from mesh.views.night.wording import Wording
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.wording import Wording
 
 _NAMES_MAX: Final = 5
 _THOUSANDS: Final = re.compile(r"(?<=\d)(?=(?:\d{3})+$)")

@@ -17,7 +17,7 @@ from mesh.core.text import format_count
 from mesh.dashboard.sections import note, section
 from mesh.dashboard.text import clock
 from mesh.dashboard.zones import Zone, is_forwarding, lamp, presence_lamp, reachable_serials
-from mesh.views.night.report import Link, NightReport
+from mesh.payments.views.night.report import Link, NightReport
 from mesh.web.markup import Content, Markup, tag
 
 _WIDTH: Final = 400

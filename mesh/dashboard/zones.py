@@ -8,7 +8,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.dashboard.text import natural_order
-from mesh.views.night.report import BY_COURIER, Courier, DeviceState, Gateway, NightReport, Presence, SellingDevice
+from mesh.payments.views.night.report import (
+    BY_COURIER,
+    Courier,
+    DeviceState,
+    Gateway,
+    NightReport,
+    Presence,
+    SellingDevice,
+)
 
 UNKNOWN_ZONE: Final = "Unknown zone"
 _STATE_NAMES: Final = {BY_COURIER: "awaiting a courier"}

@@ -18,7 +18,7 @@ from mesh.demo.phone import PHONE_S_MAX, browse, find_browser
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, ProcessGroup, event, present_wristband, run
 from mesh.demo.relay import Route, listen
 from mesh.demo.stage import Stage
-from mesh.shell.service.night import read_night
+from mesh.payments.service.night import read_night
 from mesh.web.qr import qr_text
 
 READERS: Final = ("Till", "Bar A", "Bar B", "Bar C", "Bar D")

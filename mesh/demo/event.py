@@ -12,11 +12,11 @@ from typing import Final
 
 import trio
 
-from mesh.core.currency import currency_of
 from mesh.core.kinds import Role
 from mesh.demo.processes import DemoFailed, run
 from mesh.office.key_rollout import turn_on
 from mesh.office.venue import accept_response, build_bootstrap, enrol
+from mesh.payments.formats.currency import currency_of
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap

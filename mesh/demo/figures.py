@@ -12,13 +12,13 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.demo.acts import READERS, DemoObservations
 from mesh.demo.event import DemoEvent
-from mesh.entries.tap_body import decode_tap
-from mesh.shell.devices.device import open_device
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.running.device import open_device
+from mesh.payments.service.cases import open_cases
+from mesh.payments.views.wristbands.cases import find_cases, prove_case
+from mesh.payments.views.wristbands.evidence import verify_proof
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.service.cases import open_cases
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from mesh.views.wristbands.cases import find_cases, prove_case
-from mesh.views.wristbands.evidence import verify_proof
 
 
 @dataclass(frozen=True, slots=True)

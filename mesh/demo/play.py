@@ -18,7 +18,7 @@ from mesh.demo.figures import count_lost_entries, double_spends, export_proofs, 
 from mesh.demo.keyed_acts import clone_fails, original_pays, phone_fails
 from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, open_processes
 from mesh.demo.stage import Stage, open_stage
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.number import wristband_number
 
 _COLOURS = {"green": "green", "red": "red", "amber": "yellow", "conflict": "red"}
 _SERVICES = ("Courier", "Gateway", "Settlement", "Ledger")

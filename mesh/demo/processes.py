@@ -16,7 +16,7 @@ from typing import Any, Final
 import trio
 
 from mesh.errors import TapmeshError
-from mesh.shell.service.settings import (
+from mesh.payments.service.settings import (
     DIRECTORY_VARIABLE,
     MACHINE_FILE_VARIABLE,
     SETTING_SPECS,

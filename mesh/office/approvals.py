@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from mesh.core.approval import Approval
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.wristband_record import key_id
 from mesh.errors import LocalError
 from mesh.office.manager import open_manager
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.approval import Approval
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.number import find_wristband
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, find_device, open_authority
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.number import find_wristband
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,29 +8,34 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.currency import Currency
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
-from mesh.entries.wristband_record import key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.office.manager import append_entries, open_manager
 from mesh.office.state import OfficeState
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.service.cases import open_cases
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.cases import BranchTap, DoubleSpendCase, select_wristband
+from mesh.payments.views.wristbands.charges import ChargeDraft, draft_charge, follow_decision
+from mesh.payments.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
+from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
+from mesh.payments.views.wristbands.preview import preview_balance
+from mesh.payments.views.wristbands.reimbursements import preview_decision
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.wristbands.resolution import (
+    CannotResolve,
+    DecisionDraft,
+    draft_decision,
+    require_decision_rules,
+)
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, find_device, open_authority
-from mesh.shell.service.cases import open_cases
-from mesh.views.config.document import VenueConfig
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.nights import current_night, find_nights
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.cases import BranchTap, DoubleSpendCase, select_wristband
-from mesh.views.wristbands.charges import ChargeDraft, draft_charge, follow_decision
-from mesh.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
-from mesh.views.wristbands.other_hands import list_taps, select_dispute
-from mesh.views.wristbands.preview import preview_balance
-from mesh.views.wristbands.reimbursements import preview_decision
-from mesh.views.wristbands.reissues import outgoing_reissues
-from mesh.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_decision, require_decision_rules
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chip_keys import FIRST_GENERATION, KEY_NUMBERS, MASTER_BYTES, ChipKeys, derive_secret, sealed_name
 from mesh.core.kinds import Kind
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.key_distribution import publish_key
+from mesh.payments.formats.chip_keys import (
+    FIRST_GENERATION,
+    KEY_NUMBERS,
+    MASTER_BYTES,
+    ChipKeys,
+    derive_secret,
+    sealed_name,
+)
+from mesh.payments.running.device import Device
+from mesh.payments.running.key_distribution import publish_key
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.shell.identity.authority import Authority
-from mesh.views.config.document import VenueConfig
-from mesh.views.membership.chip_keys import KeySettings
 
 
 def derive_secrets(authority: Authority, config: VenueConfig) -> list[bytes]:

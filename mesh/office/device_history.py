@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Final, Protocol
 
 from mesh.office.cutoff.history import DeviceHistory, LogHistory, collect_history
+from mesh.payments.views.device_views import DeviceViews
 from mesh.replication.frontier import Segment
 from mesh.replication.node import Node
-from mesh.views.device_views import DeviceViews
 
 _ENTRIES_PER_READ: Final = 2048
 

@@ -14,7 +14,6 @@ from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
-from mesh.core.join import DeviceAssignment, find_name_holder, roles_problem
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError
 from mesh.office.cutoff.plan import CutoffPreset, CutoffRequest
@@ -26,6 +25,7 @@ from mesh.office.revoke import CannotRemoveOwnManager, RevocationPreview, resolv
 from mesh.office.sign_off import record_retirements
 from mesh.office.state import load_office
 from mesh.office.venue import build_bootstrap
+from mesh.payments.formats.join import DeviceAssignment, find_name_holder, roles_problem
 from mesh.remedies import Refusal, Retire
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity

@@ -6,9 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import SELLING, Role
-from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
 from mesh.office.limits import LIMIT_NAMES
 from mesh.office.planning.draft import CloneAssumptions, PlanDraft, parse_plan_amount, parse_velocity
 from mesh.office.planning.exposure import CloneExposure, CloneThreat, compute_exposure
@@ -16,10 +14,12 @@ from mesh.office.planning.exposure_report import BOUND, explain, explain_theft
 from mesh.office.planning.plan import BadPlan, PlannedZone, VenuePlan
 from mesh.office.planning.stolen import ChipKind, StolenDeviceExposure
 from mesh.office.tickets.exposure import TicketExposure
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.remedies import advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.views.config.document import VenueConfig
-from mesh.views.membership.chip_keys import KeySettings
 
 READERS_ASSUMED: Final = 10
 """Until two readers are enrolled."""

@@ -4,7 +4,7 @@
 
     DIR/authority/welcome.key      PKCS #8 PEM, Ed25519, mode 0600; used only for TLS with joining devices
     DIR/authority/welcome.pem      its certificate, which every code pins; losing it voids all unused codes
-    DIR/authority/sheets/0001.cbor one batch of records (mesh.core.join), mode 0600; later sheets override earlier ones
+    DIR/authority/sheets/0001.cbor one batch of records (formats.join), mode 0600; later sheets override earlier ones
 
 A sheet is durable before any of its codes is shown. Only digests are stored, so lost codes must be reissued.
 """
@@ -19,12 +19,19 @@ from typing import Final
 
 from cryptography import x509
 
-from mesh.core import join
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
-from mesh.core.join_code import SECRET_BYTES, JoinCode, issue_welcome, secret_digest, welcome_pin, welcome_venue
 from mesh.errors import LocalError
 from mesh.limits import JOIN_SHEET_BYTES_MAX, JOIN_SHEETS_MAX
+from mesh.payments.formats import join
+from mesh.payments.formats.join_code import (
+    SECRET_BYTES,
+    JoinCode,
+    issue_welcome,
+    secret_digest,
+    welcome_pin,
+    welcome_venue,
+)
 from mesh.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate

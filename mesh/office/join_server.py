@@ -1,6 +1,6 @@
 """The join server (`tapmesh venue welcome`), which enrols devices that present a one-time code.
 
-A connection carries four messages (mesh.core.join): secret, assigned name and roles, signing request, and response.
+A connection carries four messages (formats.join): secret, assigned name and roles, signing request, and response.
 Certificates are issued one at a time through ordinary enrolment. The registry is the only record that a code was used.
 """
 
@@ -15,21 +15,21 @@ from typing import Final
 import trio
 
 from mesh import limits
-from mesh.core import join
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.enrolment import EnrolmentRequest, parse_request
-from mesh.core.join_guard import GuardAction, JoinGuard
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.office.join_codes import JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
+from mesh.payments.formats import join
+from mesh.payments.formats.join_guard import GuardAction, JoinGuard
+from mesh.payments.join.discovery import announce_office
+from mesh.payments.join.stream import ConnectionLost, JoinStream, office_context
+from mesh.payments.running.clock import read_time_zone
 from mesh.remedies import Refusal, option
 from mesh.shell.identity.authority import Authority
-from mesh.shell.join.discovery import announce_office
-from mesh.shell.join.stream import ConnectionLost, JoinStream, office_context
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.network import Endpoint
-from mesh.shell.system.clock import read_time_zone
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 

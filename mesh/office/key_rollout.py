@@ -17,21 +17,21 @@ import trio
 
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chip_keys import ADMIN_KEY, LAST_GENERATION
-from mesh.entries import wristband_record
-from mesh.entries.rules import RULES_CHIP_KEYS
 from mesh.errors import LocalError
 from mesh.office.chip_keys import derive_secrets, distribute_chip_keys, key_recipients
 from mesh.office.manager import open_manager
 from mesh.office.state import NoDocument
 from mesh.office.venue import OlderDevices, append_edit
+from mesh.payments.entries import wristband_record
+from mesh.payments.entries.rules import RULES_CHIP_KEYS
+from mesh.payments.formats.chip_keys import ADMIN_KEY, LAST_GENERATION
+from mesh.payments.running.device import Device
+from mesh.payments.views.config.automerge_document import ConfigEdit
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.membership.chip_keys import KeySettings, confirmation_ids, sent_keys
+from mesh.payments.views.night.undelivered import locate_devices
 from mesh.remedies import Retire, Revoke, advise, option
-from mesh.shell.devices.device import Device
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
-from mesh.views.config.automerge_document import ConfigEdit
-from mesh.views.config.document import VenueConfig
-from mesh.views.membership.chip_keys import KeySettings, confirmation_ids, sent_keys
-from mesh.views.night.undelivered import locate_devices
 
 
 class KeysRefused(LocalError):

@@ -1,4 +1,4 @@
-"""The offline limits and till caps as settings, and changes to them. :mod:`mesh.core.offline_limits` applies them."""
+"""The offline limits and till caps as settings, and changes to them. :mod:`.formats.offline_limits` applies them."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from typing import Final, NamedTuple
 
 import trio
 
-from mesh.core.offline_limits import ConfiguredLimits
 from mesh.errors import LocalError
 from mesh.limits import ALLOWANCE_PERIOD_MAX
 from mesh.office.planning.draft import parse_velocity
 from mesh.office.planning.plan import format_length
 from mesh.office.venue import edit_document, read_config
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.automerge_document import ConfigEdit
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.config.setting_types import AMOUNT, Setting, ValueType
+from mesh.payments.views.config.settings import PER_TAP_CAP
 from mesh.remedies import option
-from mesh.views.config.automerge_document import ConfigEdit
-from mesh.views.config.document import VenueConfig
-from mesh.views.config.setting_types import AMOUNT, Setting, ValueType
-from mesh.views.config.settings import PER_TAP_CAP
 
 _DIGITS_MAX: Final = 30
 

@@ -15,10 +15,7 @@ from typing import Final, TypeAlias
 
 import trio
 
-from mesh.core.currency import Currency
 from mesh.core.text import format_count
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.staff import StaffList
 from mesh.office.list_table import ListTable, price_table, staff_table
 from mesh.office.lists import (
     ListRejected,
@@ -31,18 +28,21 @@ from mesh.office.lists import (
     record_staff,
     stranded_stock_warnings,
 )
+from mesh.office.spreadsheets.grid import Note
+from mesh.office.spreadsheets.prices import PriceRow, TaxRules, read_prices
+from mesh.office.spreadsheets.staff import StaffRow, read_staff
+from mesh.office.spreadsheets.stock import read_stock
 from mesh.office.state import OfficeState, load_office
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.staff import StaffList
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.config.automerge_document import FiscalCountry
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.lists.bar_names import BarNames
+from mesh.payments.views.lists.price_review import PriceReview, review_prices
 from mesh.remedies import PublishPrices, Refusal
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
-from mesh.spreadsheets.grid import Note
-from mesh.spreadsheets.prices import PriceRow, TaxRules, read_prices
-from mesh.spreadsheets.staff import StaffRow, read_staff
-from mesh.spreadsheets.stock import read_stock
-from mesh.views.config.automerge_document import FiscalCountry
-from mesh.views.config.document import VenueConfig
-from mesh.views.lists.bar_names import BarNames
-from mesh.views.lists.price_review import PriceReview, review_prices
 
 PRICES_GROUP: Final = "tapmesh.prices"
 

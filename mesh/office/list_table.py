@@ -7,20 +7,20 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.core.csv_export import NumberCell, format_csv
-from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_list
-from mesh.entries.catalogue import Catalogue, Product, minutes_in, time_heading
-from mesh.entries.staff import StaffList
 from mesh.errors import LocalError
-from mesh.spreadsheets.escaping import escape_name
-from mesh.spreadsheets.grid import Grid, quoted
-from mesh.spreadsheets.prices import COLUMNS as PRICE_COLUMNS
-from mesh.spreadsheets.prices import NAME_COLUMNS
-from mesh.spreadsheets.staff import KEEP_PIN
-from mesh.spreadsheets.values import parse_time_range
-from mesh.spreadsheets.vat import RATE_COLUMNS
+from mesh.office.spreadsheets.escaping import escape_name
+from mesh.office.spreadsheets.grid import Grid, quoted
+from mesh.office.spreadsheets.prices import COLUMNS as PRICE_COLUMNS
+from mesh.office.spreadsheets.prices import NAME_COLUMNS
+from mesh.office.spreadsheets.staff import KEEP_PIN
+from mesh.office.spreadsheets.values import parse_time_range
+from mesh.office.spreadsheets.vat import RATE_COLUMNS
+from mesh.payments.entries.catalogue import Catalogue, Product, minutes_in, time_heading
+from mesh.payments.entries.staff import StaffList
+from mesh.payments.formats.csv_export import NumberCell, format_csv
+from mesh.payments.formats.currency import Currency
 
 _PRODUCTS_NAMED_MAX: Final = 5
 

@@ -16,24 +16,24 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.codec import Value, encode
-from mesh.core.currency import Currency
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
-from mesh.entries.stock import Delivery
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX
 from mesh.office.manager import open_manager
+from mesh.office.spreadsheets.prices import PriceRow
+from mesh.office.spreadsheets.staff import StaffRow
 from mesh.office.state import OfficeState
+from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
+from mesh.payments.entries.stock import Delivery
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import require_edit_quota
+from mesh.payments.views.lists.catalogue import product_name
+from mesh.payments.views.lists.numbering import stable_numbers
+from mesh.payments.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
 from mesh.remedies import DeliverStock, advise
-from mesh.shell.devices.device import require_edit_quota
-from mesh.spreadsheets.prices import PriceRow
-from mesh.spreadsheets.staff import StaffRow
-from mesh.views.lists.catalogue import product_name
-from mesh.views.lists.numbering import stable_numbers
-from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
 
 _PIN_MIN: Final = 1000
 _PINS: Final = 9000

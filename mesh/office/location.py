@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from mesh.shell.service.settings import STATE_VARIABLE
+from mesh.payments.service.settings import STATE_VARIABLE
 from mesh.shell.system.files import replace_advisory_file
 
 _ROOT_KEY: Final = Path("authority", "root.key")

@@ -13,12 +13,12 @@ import trio
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
-from mesh.shell.devices.device import Device, open_device, require_edit_quota
+from mesh.payments.running.device import Device, open_device, require_edit_quota
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.holdings import Holdings
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.garbage_collector import collect_closed_devices
-from mesh.views.night.holdings import Holdings
 
 _Result = TypeVar("_Result")
 

@@ -17,12 +17,12 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.limits import BATCH_ENTRIES_MAX, DIALS_MAX, HANDSHAKE_S_MAX
+from mesh.payments.running.device import Device
+from mesh.payments.running.key_distribution import distribute_missing_keys
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
 from mesh.replication.barrier import POLL_S, Barrier
 from mesh.replication.priority import Priority, priority_of
 from mesh.replication.progress import PeerProgress
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.key_distribution import distribute_missing_keys
 from mesh.shell.net.discovery_events import PeerFound
 from mesh.shell.net.network import Endpoint, Network
 

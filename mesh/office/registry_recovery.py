@@ -23,7 +23,7 @@ from mesh.core.device_name import same_device_name
 from mesh.core.revocation import RevocationStatement
 from mesh.office.join_codes import open_office
 from mesh.office.manager import open_manager
-from mesh.shell.devices.device import Device
+from mesh.payments.running.device import Device
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, open_authority
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, has_recovered_before, record_location
 from mesh.shell.system.lock import StoreInUse

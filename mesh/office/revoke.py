@@ -24,7 +24,6 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation, sign_revocation
-from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError
 from mesh.limits import REVOCATION_NUMBER_MAX
 from mesh.office.cutoff.effect import CutoffEffect, preview_cutoff
@@ -37,12 +36,13 @@ from mesh.office.manager import open_manager
 from mesh.office.payouts.runs import released_payouts_beyond, short_id
 from mesh.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.office.venue import NotIssued
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.running.device import Device
+from mesh.payments.running.key_distribution import KeyRotation, rotate
+from mesh.payments.views.config.document import VenueConfig
 from mesh.remedies import Publish, Refusal, ShowDevices, option
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.key_distribution import KeyRotation, rotate
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, find_device, open_authority
 from mesh.shell.identity.restore_detection import was_copied
-from mesh.views.config.document import VenueConfig
 
 _GAP_MAX: Final = 1 << 16
 """The most statement numbers that a restored authority skips."""

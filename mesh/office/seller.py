@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.core.currency import Currency
-from mesh.core.siret import SIREN_DIGITS, BadBusinessNumber, parse_siret, parse_vat_number
 from mesh.errors import LocalError
-from mesh.views.config.automerge_document import NO_FISCAL
-from mesh.views.config.document import VenueConfig
-from mesh.views.config.seller import SELLER_OPTIONS
-from mesh.views.config.settings import SETTINGS
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.siret import SIREN_DIGITS, BadBusinessNumber, parse_siret, parse_vat_number
+from mesh.payments.views.config.automerge_document import NO_FISCAL
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.config.seller import SELLER_OPTIONS
+from mesh.payments.views.config.settings import SETTINGS
 
 
 class BadSellerDetails(LocalError):

@@ -8,12 +8,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from mesh.core.cash_rounding import default_increment
 from mesh.core.certificate import VenueRoot
-from mesh.core.currencies import known_currency
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_list
-from mesh.entries.rules import RULES_REISSUE_CODE
 from mesh.errors import LocalError
 from mesh.office.location import remember_venue
 from mesh.office.seller import require_fiscal_vat_number, seller_changes
@@ -25,12 +22,15 @@ from mesh.office.venue import (
     pin_default_zone,
     upgrade_rules,
 )
+from mesh.payments.entries.rules import RULES_REISSUE_CODE
+from mesh.payments.formats.cash_rounding import default_increment
+from mesh.payments.formats.currencies import known_currency
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.config.override_pin import new_override_pin
+from mesh.payments.views.config.seller import SELLER_OPTIONS
+from mesh.payments.views.config.settings import CASH_ROUNDING, FISCAL, PER_TAP_CAP, settings_in
 from mesh.remedies import Refusal, UseNewestRules, advise
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
-from mesh.views.config.document import VenueConfig
-from mesh.views.config.override_pin import new_override_pin
-from mesh.views.config.seller import SELLER_OPTIONS
-from mesh.views.config.settings import CASH_ROUNDING, FISCAL, PER_TAP_CAP, settings_in
 
 _NAMES_MAX: Final = 5
 
@@ -40,7 +40,7 @@ class SettingsChange:
     """None keeps a setting. `tapmesh venue edit --help` describes them."""
 
     typed: Mapping[str, str | None] = field(default_factory=dict)
-    """The input for declared settings (:mod:`mesh.views.config.settings`), by key."""
+    """The input for declared settings (:mod:`mesh.payments.views.config.settings`), by key."""
     added_zones: tuple[str, ...] = ()
     removed_zones: tuple[str, ...] = ()
     courier_zones: tuple[tuple[str, int], ...] = ()

@@ -13,17 +13,17 @@ from dataclasses import dataclass
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.night import REASON_CHARS_MAX
-from mesh.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType
 from mesh.errors import LocalError
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.night import REASON_CHARS_MAX
+from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType
+from mesh.payments.running.device import Device
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.completeness import measure_nights
+from mesh.payments.views.night.division import OPEN_STATES, DeviceProgress, Night
+from mesh.payments.views.night.nights import current_night, find_nights, opened_night
+from mesh.payments.views.night.remedies import Remedies
+from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.shell.identity.authority import Authority
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.completeness import measure_nights
-from mesh.views.night.division import OPEN_STATES, DeviceProgress, Night
-from mesh.views.night.nights import current_night, find_nights, opened_night
-from mesh.views.night.remedies import Remedies
-from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
 
 
 class BadSignOff(LocalError):

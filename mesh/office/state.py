@@ -10,13 +10,13 @@ from mesh.core.quota import Usage
 from mesh.errors import LocalError
 from mesh.office.join_codes import read_code_records
 from mesh.office.manager import open_manager
-from mesh.shell.devices.device import Device
+from mesh.payments.running.device import Device
+from mesh.payments.storage.stored_state import open_stored_state
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.lists.bar_names import BarNames
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.storage.stored_state import open_stored_state
-from mesh.views.config.document import VenueConfig
-from mesh.views.device_views import DeviceViews
-from mesh.views.lists.bar_names import BarNames
 
 
 class NoDocument(LocalError):

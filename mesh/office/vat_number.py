@@ -1,7 +1,7 @@
 """VAT numbers of any country, as printed on receipts and statements.
 
 No list of the world's formats is complete, so an unknown number is accepted, and a failed check is only a warning.
-French numbers must be valid (:mod:`mesh.core.siret`).
+French numbers must be valid (:mod:`mesh.payments.formats.siret`).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from stdnum import vatin
 from stdnum.eu import vat as eu_vat
 from stdnum.util import get_cc_module
 
-from mesh.core.siret import BadBusinessNumber, parse_vat_number
+from mesh.payments.formats.siret import BadBusinessNumber, parse_vat_number
 
 _FRENCH: Final = re.compile(r"FR[0-9A-Z]{2}[0-9]+")
 _PLAUSIBLE: Final = re.compile(r"(?=(?:\D*\d){4})[\w &*+./-]{4,40}")

@@ -21,13 +21,8 @@ from mesh.core.bundle_key import KEY_BYTES, key_id
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.device_name import folded_name
 from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_response
-from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.core.programs import needs_zone
 from mesh.core.zone import plain_zone
-from mesh.entries.night_mark import FirstNight
-from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
-from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
 from mesh.office.chip_keys import distribute_chip_keys
 from mesh.office.join_codes import open_office, read_code_records
@@ -35,9 +30,26 @@ from mesh.office.manager import open_manager
 from mesh.office.sign_off import record_retirements
 from mesh.office.state import NoDocument
 from mesh.office.traders.succession import inherit_traders
+from mesh.payments.entries.night_mark import FirstNight
+from mesh.payments.entries.packed_record import CARD_MAC_KEY_BYTES
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formats.join import DeviceAssignment
+from mesh.payments.formats.programs import needs_zone
+from mesh.payments.running.device import Device, QuotaExhausted, open_device
+from mesh.payments.running.key_distribution import distribute_missing_keys, publish_wristband_key
+from mesh.payments.views.config.automerge_document import (
+    CARD_ID_KEY_BYTES,
+    EVENT_BYTES,
+    BadEdit,
+    ConfigEdit,
+    ConfigFields,
+    check_fields,
+    make_change,
+    make_initial_change,
+)
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.nights import night_for_new_device
 from mesh.remedies import Publish, Refusal, Retire
-from mesh.shell.devices.device import Device, QuotaExhausted, open_device
-from mesh.shell.devices.key_distribution import distribute_missing_keys, publish_wristband_key
 from mesh.shell.identity.authority import (
     AUTHORITY_DIRECTORY,
     MANAGER_DIRECTORY,
@@ -49,18 +61,6 @@ from mesh.shell.identity.enrolment import install_certificate, make_device, vali
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent, write_new_file
-from mesh.views.config.automerge_document import (
-    CARD_ID_KEY_BYTES,
-    EVENT_BYTES,
-    BadEdit,
-    ConfigEdit,
-    ConfigFields,
-    check_fields,
-    make_change,
-    make_initial_change,
-)
-from mesh.views.config.document import VenueConfig
-from mesh.views.night.nights import night_for_new_device
 
 _ZONES_PER_EDIT: Final = 200
 """This many of the longest device and zone names fit in one entry."""

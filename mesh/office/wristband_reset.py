@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from mesh.core.currency import Currency
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.views.night.assemble import night_report
-from mesh.views.night.holdings import Holdings
-from mesh.views.payable import HOLD_TEXTS, assess_payable
-from mesh.views.wristbands.payouts import PayoutState
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
+from mesh.payments.views.wristbands.payouts import PayoutState
 
 _NOT_ENDED: Final = "the event has not ended: run 'tapmesh night end-event' when it has"
 _INCOMPLETE: Final = "the office may lack some taps: run 'tapmesh venue publish', and see 'tapmesh night show'"

@@ -21,8 +21,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, TypeAlias
 
-from mesh.core.currency import Currency
 from mesh.messages import _, join
+from mesh.payments.formats.currency import Currency
 from reader.bank_cards.caisse_ap import PaymentStatus, Tag
 
 _Fields: TypeAlias = Mapping[str, str]

@@ -16,11 +16,11 @@ from typing import Final, TypeAlias
 
 import trio
 
-from mesh.core.currencies import NUMBERS
-from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.limits import CARD_TERMINAL_ANSWER_S_MAX, CARD_TERMINAL_DIAL_S_MAX, CARD_TERMINAL_PAUSE_S
 from mesh.messages import _
+from mesh.payments.formats.currencies import NUMBERS
+from mesh.payments.formats.currency import Currency
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, PaymentRequest, encode_message
 from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse, classify, declined, unknown

@@ -8,8 +8,8 @@ from typing import Final
 
 import trio
 
-from mesh.core.currency import Currency
 from mesh.messages import _
+from mesh.payments.formats.currency import Currency
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse
 from reader.bank_cards.terminal import CardTerminal, OnUnclear

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.courier.payments.poster import render_poster
-from mesh.shell.service.program import ACCESS_POINT
+from mesh.payments.courier.poster import render_poster
+from mesh.payments.service.program import ACCESS_POINT
 from mesh.translations import LANGUAGES, load_catalogue
 from reader.board import radios
 from reader.board.machine import BoardError, Machine, deploy_file

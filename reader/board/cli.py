@@ -9,10 +9,10 @@ from typing import Any, Final, TypeVar
 import click
 
 from mesh.commands.output import EXIT_LOCAL, echo, exit_on_error
-from mesh.core.join_code import parse_code
 from mesh.limits import ZONE_CHARS_MAX
+from mesh.payments.formats.join_code import parse_code
+from mesh.payments.service.program import EndpointType
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import EndpointType
 from mesh.translations import LANGUAGES
 from reader.board.access_point import WifiOptions
 from reader.board.links import Profile

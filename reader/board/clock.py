@@ -10,11 +10,11 @@ from typing import Final
 
 import trio
 
-from mesh.core.join import is_time_zone_name
 from mesh.core.kinds import Role
-from mesh.device.time_source import STEP_MS_MIN
+from mesh.payments.device.time_source import STEP_MS_MIN
+from mesh.payments.formats.join import is_time_zone_name
+from mesh.payments.running import clock
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.system import clock
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from reader.board.device import OFFICE_CLOCK_FILE, BoardDevice
 from reader.board.machine import Machine

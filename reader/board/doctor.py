@@ -7,7 +7,7 @@ from configparser import ConfigParser
 from typing import Final
 
 from mesh.core.text import format_count, printable
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity
+from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity
 from reader.board import access_point, links, mesh_radio, radios
 from reader.board.machine import Machine
 from reader.board.network_manager import saved_connections

@@ -12,8 +12,8 @@ import time
 from pathlib import Path
 from typing import Final
 
+from mesh.payments.service.preflight import load_preflight
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.preflight import load_preflight
 from mesh.shell.system.files import read_secret_lines
 from reader.board.device import BoardDevice, find_device
 from reader.board.machine import BoardError, Machine, deploy_file

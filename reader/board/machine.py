@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError, StorageError
-from mesh.shell.doctor.checks import NOT_READY, READY
+from mesh.payments.doctor.checks import NOT_READY, READY
+from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.system.files import sync_directory
 
 SERVICE_USER: Final = "tapmesh"

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import SELLING, Role
-from mesh.core.programs import program_for
+from mesh.payments.formats.programs import program_for
 
 Settings: TypeAlias = Mapping[str, "str | bool | list[str]"]
 Changes: TypeAlias = Mapping[str, "str | None"]

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 
-from mesh.shell.service.settings import SETTINGS_FILE
+from mesh.payments.service.settings import SETTINGS_FILE
 from mesh.shell.system.files import rename_into_place, sync_directory
 from mesh.shell.system.lock import is_locked
 from mesh.translations import LANGUAGES

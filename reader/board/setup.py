@@ -13,14 +13,14 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.join_code import JoinCode
 from mesh.core.kinds import SELLING, Role
-from mesh.shell.doctor.checks import ExaminedDevice, StoreSummary
+from mesh.payments.doctor.checks import ExaminedDevice, StoreSummary
+from mesh.payments.formats.join_code import JoinCode
+from mesh.payments.service.notice_text import roles_text
+from mesh.payments.service.program import ACCESS_POINT
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.interfaces import own_addresses
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.notice_text import roles_text
-from mesh.shell.service.program import ACCESS_POINT
 from reader.board import access_point, clock, kiosk, links, mesh_radio, nfc, plan
 from reader.board.device import BOARD_SETTINGS, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine

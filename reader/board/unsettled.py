@@ -12,22 +12,22 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.core.text import format_count, format_list
-from mesh.entries.transaction import CREDITS
 from mesh.errors import TapmeshError
+from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.service.night import open_holdings
+from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.payments.storage.stored_state import StoredState, open_stored_state
+from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from mesh.payments.views.night.completeness import awaited_devices, measure_nights
+from mesh.payments.views.night.drawers import drawer_shifts
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.registers import read_registers
+from mesh.payments.views.night.remedies import LOAD_REVOKED
+from mesh.payments.views.night.scope import NightIndex
+from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
-from mesh.shell.service.night import open_holdings
-from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.damage import MARKER_SUFFIX
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from mesh.shell.storage.stored_state import StoredState, open_stored_state
-from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
-from mesh.views.night.completeness import awaited_devices, measure_nights
-from mesh.views.night.drawers import drawer_shifts
-from mesh.views.night.nights import find_nights
-from mesh.views.night.registers import read_registers
-from mesh.views.night.remedies import LOAD_REVOKED
-from mesh.views.night.scope import NightIndex
-from mesh.views.wristbands.payouts import PayoutState
 from reader.orders.intent import decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.register.state import read_register_state

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import astuple, dataclass, replace
 from typing import Final
 
-from mesh.core.chip_keys import KEY_NUMBERS
 from mesh.core.codec import Value
+from mesh.payments.formats.chip_keys import KEY_NUMBERS
 from reader.chips.ntag424_layout import FACTORY_KEY, FACTORY_SETTINGS, FREE, NDEF_FILE, FileSettings, Mode
 
 FACTORY_CAPABILITIES: Final = bytes.fromhex("001720010000ff0406e104010000000506e10500808283").ljust(32, b"\x00")

@@ -14,16 +14,16 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.entries.packed_record import expand
-from mesh.entries.wristband_record import (
+from mesh.errors import LocalError, PeerError
+from mesh.limits import CARD_IMAGE_BYTES_MAX, CARD_IMAGE_HISTORY_MAX
+from mesh.payments.entries.packed_record import expand
+from mesh.payments.entries.wristband_record import (
     RECORD_BYTES,
     SIGNED_RECORD_BYTES,
     BadWristbandRecord,
     WristbandRecord,
     decode_record,
 )
-from mesh.errors import LocalError, PeerError
-from mesh.limits import CARD_IMAGE_BYTES_MAX, CARD_IMAGE_HISTORY_MAX
 from reader.chips.hidden_state import FACTORY_STATE, HiddenState
 from reader.chips.iso_dep import FILE_BYTES, NDEF_BYTES, SERIAL_BYTES, SLOTS
 from reader.chips.ntag21x import PAGE_BYTES

@@ -19,8 +19,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.messages import _
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.chips.profile import ChipIdentity, ChipObstacle, ChipRefused, SealKind, WristbandContext
 
 AID: Final = b"\xf0TAPMESH"

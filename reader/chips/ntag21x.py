@@ -6,7 +6,7 @@ The unit of writing is a 4-byte page. Page addresses follow the data sheet (NXP,
 |---|---|---|---|
 | 00-03 | 00-03 | 00-03 | serial number, lock bits, capability container: never written, so phones see a valid tag |
 | 04-1B | 04-75 | 04-D5 | free for an NDEF message such as a URL: never written |
-| 1C-27 | 76-81 | D6-E1 | slot 0 and slot 1: one packed record each (mesh.entries.packed_record) |
+| 1C-27 | 76-81 | D6-E1 | slot 0 and slot 1: one packed record each (mesh.payments.entries.packed_record) |
 | 28 | 82 | E2 | dynamic lock bits: never written; a chip whose slots they lock is declined |
 | 29 | 83 | E3 | CFG0, whose AUTH0 byte is the first write-protected page: set to slot 0 after the first record |
 | 2A | 84 | E4 | CFG1: its read protection (PROT) and attempt limit (AUTHLIM) are cleared before that |
@@ -25,8 +25,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
 from mesh.messages import _
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
 from reader.chips.profile import (
     READ_LOCKED,
     ChipIdentity,

@@ -15,10 +15,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from mesh.core.chip_keys import ADMIN_KEY, GENERATIONS, KEY_NUMBERS, ChipKeys
-from mesh.core.wristband_id import KEYED_SERIAL
-from mesh.entries.wristband_record import RECORD_BYTES, BadWristbandRecord, WristbandRecord, decode_record
 from mesh.messages import _
+from mesh.payments.entries.wristband_record import RECORD_BYTES, BadWristbandRecord, WristbandRecord, decode_record
+from mesh.payments.formats.chip_keys import ADMIN_KEY, GENERATIONS, KEY_NUMBERS, ChipKeys
+from mesh.payments.formats.wristband_id import KEYED_SERIAL
 from reader.card import BLANK_SLOT
 from reader.chips.iso_dep import NDEF_FIRST, SELECT_TYPE_4, SLOTS, IsoDepChip
 from reader.chips.ntag424_layout import (

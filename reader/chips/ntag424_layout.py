@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
-from mesh.core.chip_keys import GENERATIONS
-from mesh.entries.wristband_record import RECORD_VERSION, SIGNED_RECORD_BYTES, WRISTBAND_ID_BYTES
+from mesh.payments.entries.wristband_record import RECORD_VERSION, SIGNED_RECORD_BYTES, WRISTBAND_ID_BYTES
+from mesh.payments.formats.chip_keys import GENERATIONS
 from reader.chips.iso_dep import NDEF_BYTES, SLOTS
 
 NATIVE_CLASS: Final = 0x90

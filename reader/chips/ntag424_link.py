@@ -9,8 +9,8 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from mesh.core.chip_keys import ADMIN_KEY
 from mesh.messages import _
+from mesh.payments.formats.chip_keys import ADMIN_KEY
 from reader.chips.iso_dep import NDEF_BYTES
 from reader.chips.ntag424_layout import NDEF_FILE, FileSettings, Native, Status, data_header
 from reader.chips.profile import ChipRefused

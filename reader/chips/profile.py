@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any, Final, Protocol
 
-from mesh.core.chip_keys import ChipKeys
 from mesh.errors import LocalError, PeerError
 from mesh.messages import _
+from mesh.payments.formats.chip_keys import ChipKeys
 
 READ_LOCKED: Final = _("use another wristband: this one is locked and cannot be read")
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, join, sentences
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.statement import MissingWrite
 from mesh.shell.system.output import Json
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.statement import MissingWrite
 from reader.display import balance_text
 from reader.wristbands.statement import AccountLine, MiniStatement
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, join
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json
-from mesh.views.wristbands.number import wristband_number
 from reader.wristbands.statement import AccountLine, MiniStatement
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from mesh.core.cash_rounding import round_cash
-from mesh.core.currency import Currency
 from mesh.messages import _, sentences
+from mesh.payments.formats.cash_rounding import round_cash
+from mesh.payments.formats.currency import Currency
 from reader.orders.intent import Basket
 from reader.orders.operations import TOP_UP_VOID
 from reader.tap.events import Green

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, join, sentences, with_console_text, with_full_stop
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.standing import TapRef
 from mesh.shell.system.output import Json
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.standing import TapRef
 from reader.display import assistance, balance_text, payment_text, prompts
 from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.notices import TAP_NOTICES, operation_variant

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.device.closing import ReaderNight
 from mesh.messages import _, sentences
+from mesh.payments.device.closing import ReaderNight
 from reader.display.panel_parts import NightStatus
 from reader.messages import type_or_touch
 

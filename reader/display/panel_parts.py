@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
+from mesh.payments.formats.currency import Currency
 from mesh.replication.backlog import Backlog
 from reader.payments.abilities import Abilities
 from reader.payments.table import FLOAT, HANDLERS

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.messages import _, capitalise, sentences, with_full_stop
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.backlog import Backlog
-from mesh.views.wristbands.number import wristband_number
 from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
 from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of

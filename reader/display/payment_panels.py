@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _, sentences, with_full_stop
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formats.currency import Currency
 from reader.display import prompts
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.display.payment_text import cash_text, hand_over_text, has_goods, payments_text, payments_total_text

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind
 from mesh.messages import Message, _, join, sentences
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind
+from mesh.payments.formats.currency import Currency
 from mesh.shell.system.output import Json
 from reader.display import prompts
 from reader.display.notices import notice_style

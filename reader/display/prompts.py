@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _, capitalise, join_with_word, sentences, with_console_text, with_full_stop
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formats.currency import Currency
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket
 from reader.orders.operations import PAYS_GUEST

@@ -14,15 +14,15 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from mesh.core.chip_keys import KEY_NUMBERS, ChipKeys
-from mesh.core.currencies import known_currency
 from mesh.core.kinds import Role
-from mesh.core.offline_limits import ConfiguredLimits
 from mesh.limits import ALLOWANCE_TAPS_MAX
 from mesh.office.venue import accept_response, create_venue, edit_document, enrol
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.formats.chip_keys import KEY_NUMBERS, ChipKeys
+from mesh.payments.formats.currencies import known_currency
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
 from mesh.shell.identity.enrolment import make_device
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from reader.orders.intent import NO_SALES
 from reader.program.journal import DeviceJournal
 from reader.tap.venue_views import VenueViews

@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeAlias, TypeVar
 
-from mesh.entries.packed_record import derive_chip_password
-from mesh.entries.wristband_record import BadWristbandRecord
 from mesh.errors import LocalError
+from mesh.payments.entries.packed_record import derive_chip_password
+from mesh.payments.entries.wristband_record import BadWristbandRecord
 from reader.card import BLANK_SLOT, record_of
 from reader.chips.iso_dep import SLOTS
 from reader.chips.link import ChipLink, HardwareAntenna, open_driver

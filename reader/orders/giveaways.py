@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.adjustment import Adjustment
-from mesh.entries.giveaway import Amounts, Giveaway, GiveawayReason
-from mesh.entries.sale import DiscountReason, LineKind, OrderLine
-from mesh.entries.supplement import Supplement
+from mesh.payments.entries.adjustment import Adjustment
+from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
+from mesh.payments.entries.sale import DiscountReason, LineKind, OrderLine
+from mesh.payments.entries.supplement import Supplement
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder
 

@@ -6,20 +6,26 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from mesh.core.approval import Approval
-from mesh.core.cash_rounding import NO_ROUNDING, round_cash
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Operation
-from mesh.entries.adjustment import Adjustment, CreditReason, decode_adjustment
-from mesh.entries.packed_record import MAC_RECORD_BYTES
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.supplement import Supplement, decode_supplement
-from mesh.entries.tap_body import ABOUT_BYTES, TAP_ID_BYTES, AbortBody, TapBody
-from mesh.entries.ticket import CreditPart, TicketLoad
-from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, decode_record, record_hash
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
+from mesh.payments.entries.adjustment import Adjustment, CreditReason, decode_adjustment
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.supplement import Supplement, decode_supplement
+from mesh.payments.entries.tap_body import ABOUT_BYTES, TAP_ID_BYTES, AbortBody, TapBody
+from mesh.payments.entries.ticket import CreditPart, TicketLoad
+from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import (
+    RECORD_BYTES,
+    SIGNED_RECORD_BYTES,
+    WristbandRecord,
+    decode_record,
+    record_hash,
+)
+from mesh.payments.formats.approval import Approval
+from mesh.payments.formats.cash_rounding import NO_ROUNDING, round_cash
 from reader.orders.operations import (
     BALANCE_SYNC,
     CASH_DIRECTIONS,

@@ -17,11 +17,11 @@ from dataclasses import dataclass, replace
 from itertools import product
 from typing import Final, NamedTuple
 
-from mesh.core.currency import BadAmount, Currency
-from mesh.entries.sale import DiscountReason
 from mesh.errors import LocalError
 from mesh.limits import SALE_LINES_MAX
 from mesh.messages import _
+from mesh.payments.entries.sale import DiscountReason
+from mesh.payments.formats.currency import BadAmount, Currency
 from reader.orders.name_index import NameIndex, fold
 
 REASONS: Final = {reason.name.lower(): reason for reason in DiscountReason if reason}

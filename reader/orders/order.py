@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import astuple, dataclass, replace
 
-from mesh.core.cash_rounding import NO_ROUNDING, round_cash
 from mesh.core.codec import Value
 from mesh.core.kinds import Operation
-from mesh.entries import sale
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import NONCE_BYTES, LineKind, Order, SaleBody, Tender
-from mesh.entries.supplement import Supplement
 from mesh.errors import PeerError
 from mesh.messages import _, join
+from mesh.payments.entries import sale
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import NONCE_BYTES, LineKind, Order, SaleBody, Tender
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.formats.cash_rounding import NO_ROUNDING, round_cash
 from reader.orders.operations import TOP_UPS
 
 

@@ -14,15 +14,15 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from typing import Final
 
-from mesh.core.currency import Currency
-from mesh.entries.catalogue import DAY_MINUTES, Catalogue, Product
-from mesh.entries.sale import ON_SITE, TAKEAWAY, DiscountReason, LineKind, Order, OrderLine
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
 from mesh.messages import _
-from mesh.views.lists.catalogue import CatalogueView
-from mesh.views.register.open_product import OPEN_PRODUCT, open_product
-from mesh.views.register.vat import net_amounts
+from mesh.payments.entries.catalogue import DAY_MINUTES, Catalogue, Product
+from mesh.payments.entries.sale import ON_SITE, TAKEAWAY, DiscountReason, LineKind, Order, OrderLine
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.lists.catalogue import CatalogueView
+from mesh.payments.views.register.open_product import OPEN_PRODUCT, open_product
+from mesh.payments.views.register.vat import net_amounts
 from reader.orders.item_list import split_items
 from reader.orders.name_index import NameIndex
 from reader.orders.order import summarise

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from mesh.core.cash_rounding import round_cash
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.supplement import Supplement
-from mesh.entries.wristband_record import WristbandRecord
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.wristband_record import WristbandRecord
+from mesh.payments.formats.cash_rounding import round_cash
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
-from mesh.core.currency import BadAmount, Currency
-from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.sale import DiscountReason
 from mesh.errors import LocalError
 from mesh.messages import _, message_of
+from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.entries.sale import DiscountReason
+from mesh.payments.formats.currency import BadAmount, Currency
 from reader.orders.item_list import AMOUNT, AWAY, REASONS, TIP, Item, amount_of
 from reader.orders.name_index import NameIndex
 

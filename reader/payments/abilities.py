@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import Operation, Role
-from mesh.entries.tap_validation import REQUIRED_ROLE
-from mesh.entries.wristband_record import decode_record
 from mesh.messages import _
-from mesh.views.wristbands.caps import ZERO_TOTALS, TillTotals
+from mesh.payments.entries.tap_validation import REQUIRED_ROLE
+from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.formats.cash_rounding import NO_ROUNDING
+from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals
 from reader.orders.intent import Basket
 from reader.orders.operations import BALANCE_SYNC
 from reader.wristbands.order_checks import check_order, next_tap

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from mesh.core.cash_rounding import round_cash
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formats.cash_rounding import round_cash
 from reader.messages import type_or_touch
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import handler

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
+from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.payments.cash import CashHandler
 from reader.payments.handler import PaymentHandler
 

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import Message
-from mesh.views.register.vouchers import Redemption
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.register.vouchers import Redemption
 from reader.orders.intent import Basket
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments.abilities import Abilities

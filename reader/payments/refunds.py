@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import OrderLine
 from mesh.limits import SALE_TENDERS_MAX
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import OrderLine
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments.table import HANDLERS
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import derive_tap_id
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import derive_tap_id
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder

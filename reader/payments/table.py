@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.orders.intent import Basket
 from reader.payments.abilities import Abilities
 from reader.payments.bank_card import BankCardHandler

@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.supplement import Supplement
 from mesh.messages import _
-from mesh.views.wristbands.caps import ZERO_TOTALS
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.views.wristbands.caps import ZERO_TOTALS
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import TOP_UP_VOID, TOP_UPS, WITHOUT_RECEIPT

@@ -13,10 +13,15 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _, sentences
-from mesh.views.register.voucher_number import VOUCHER_DIGITS, is_voucher_number, strip_separators, voucher_value
-from mesh.views.register.vouchers import Redemption
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.register.voucher_number import (
+    VOUCHER_DIGITS,
+    is_voucher_number,
+    strip_separators,
+    voucher_value,
+)
+from mesh.payments.views.register.vouchers import Redemption
 from reader.messages import type_or_touch
 from reader.orders.local_time import format_local_time
 from reader.orders.order import CheckoutOrder, OrderPayment

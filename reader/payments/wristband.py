@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.messages import _
+from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.orders.intent import next_basket
 from reader.orders.order import CheckoutOrder
 from reader.payments import handler

@@ -7,7 +7,7 @@ from typing import Final, NoReturn
 
 import trio
 
-from mesh.entries.health import Fault, FaultCode
+from mesh.payments.entries.health import Fault, FaultCode
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.runtime import Runtime
 from reader.chips.link import NOTHING_CHARGED

@@ -13,16 +13,16 @@ import trio
 from mesh.core.log_flags import LogFlag
 from mesh.errors import LocalError
 from mesh.messages import _
-from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.rules_version import announce_rules_version
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.running.rules_version import announce_rules_version
+from mesh.payments.service.catch_up import CatchUpReporter
+from mesh.payments.service.notice_text import author_name
+from mesh.payments.service.program import Program
+from mesh.payments.views.config.seller import missing_seller_warning
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.catch_up import CatchUpReporter
-from mesh.shell.service.notice_text import author_name
-from mesh.shell.service.program import Program
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.output import Output
-from mesh.views.config.seller import missing_seller_warning
 from reader.chips.profile import Antenna
 from reader.display.translation import ENGLISH, Translator
 from reader.payments.abilities import Abilities

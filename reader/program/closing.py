@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.end import UnfinishedTap, end_bodies
 from mesh.limits import REOPENING_LOGS_MAX
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.rules_version import announce_upgrade
+from mesh.payments.entries.end import UnfinishedTap, end_bodies
+from mesh.payments.running.device import Device
+from mesh.payments.running.rules_version import announce_upgrade
+from mesh.payments.views.monitoring.shutdowns import StoppedReader
 from mesh.shell.storage.own_logs import LogWriter
-from mesh.views.monitoring.shutdowns import StoppedReader
 from reader.orders.intent import OpenIntent
 
 

@@ -18,11 +18,11 @@ from typing import Final
 
 import trio
 
-from mesh.entries.health import Fault, FaultCode
-from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.limits import DISK_FULL_BYTES
 from mesh.messages import _
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.entries.tap_body import TAP_ID_BYTES
+from mesh.payments.running.device import Device
 from mesh.shell.storage.store import BatchStore
 
 FREE_BYTES_MIN: Final = DISK_FULL_BYTES

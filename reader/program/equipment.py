@@ -8,10 +8,10 @@ from typing import Literal
 
 import trio
 
-from mesh.core.cash_rounding import NO_ROUNDING
-from mesh.core.currency import Currency
 from mesh.core.kinds import Role
-from mesh.shell.devices.device import Device
+from mesh.payments.formats.cash_rounding import NO_ROUNDING
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.worker import CardTerminalWorker
 from reader.payments.abilities import Abilities

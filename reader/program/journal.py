@@ -7,8 +7,8 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from mesh.core.kinds import Kind
-from mesh.entries.sale import decode_sale
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.sale import decode_sale
+from mesh.payments.running.device import Device
 from reader.orders.intent import OpenIntent, SalesState, decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.program.disk_check import DiskHealth

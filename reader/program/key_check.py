@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from mesh.entries.health import Fault, FaultCode
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.sealed_keys import MISSING_KEY_ALERT
+from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.running.device import Device
+from mesh.payments.running.sealed_keys import MISSING_KEY_ALERT
 
 
 def report_missing_keys(device: Device) -> None:

@@ -1,10 +1,10 @@
-"""The metrics of a reader or stall, in addition to those of every device (:mod:`mesh.shell.service.metrics`)."""
+"""The metrics of a reader or stall, in addition to those of every device (:mod:`mesh.payments.service.metrics`)."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from mesh.entries.latency_body import Measure
+from mesh.payments.entries.latency_body import Measure
 from mesh.shell.monitoring.samples import Metric, MetricType, Sample
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.tap.latency_recorder import LatencyRecorder

@@ -6,8 +6,8 @@ from contextlib import closing
 
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
-from mesh.shell.doctor.device import check_running
+from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
+from mesh.payments.doctor.device import check_running
 from reader.chips.profile import NoReaderDevice
 
 DEVICE_DEFAULT = "usb"

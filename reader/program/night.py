@@ -10,7 +10,9 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Lane
-from mesh.device.closing import (
+from mesh.errors import LocalError
+from mesh.messages import _
+from mesh.payments.device.closing import (
     ReaderNight,
     Step,
     StepWriter,
@@ -20,13 +22,11 @@ from mesh.device.closing import (
     open_step,
     reader_night,
 )
-from mesh.errors import LocalError
-from mesh.messages import _
-from mesh.shell.devices.device import Device
-from mesh.shell.service.status import night_fields
+from mesh.payments.running.device import Device
+from mesh.payments.service.status import night_fields
+from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.output import Json
-from mesh.views.device_views import DeviceViews
 from reader.display.night_text import closed_text, night_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.intent import OpenIntent

@@ -6,8 +6,8 @@ from contextlib import closing
 from functools import partial
 
 import mesh.shell.net.discovery  # noqa: F401  (loading it on first use could delay a tap)
-from mesh.shell.devices.device import Device
-from mesh.shell.service.program import Program, ProgramOptions, run_program
+from mesh.payments.running.device import Device
+from mesh.payments.service.program import Program, ProgramOptions, run_program
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import take_fifo_backlog

@@ -13,7 +13,7 @@ import trio
 
 from mesh.core.text import printable
 from mesh.messages import _
-from mesh.shell.service.status_text import truncate
+from mesh.payments.service.status_text import truncate
 from mesh.shell.system.alerts import Alert, Alerts
 from reader.secret_input import without_secrets, without_tickets
 

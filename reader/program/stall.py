@@ -23,8 +23,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from mesh.core.cash_rounding import NO_ROUNDING
-from mesh.core.currency import Currency
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.kinds import Role
@@ -33,18 +31,20 @@ from mesh.errors import LocalError, StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, SETTINGS_BYTES_MAX
 from mesh.office.lists import record_prices
 from mesh.office.settings import SettingsChange, change_settings
+from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
+from mesh.payments.formats.cash_rounding import NO_ROUNDING
+from mesh.payments.formats.currency import Currency
+from mesh.payments.service.bootstrap_import import submit_bootstrap
+from mesh.payments.service.settings import SETTINGS_FILE, BadSettings
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
-from mesh.shell.service.bootstrap_import import submit_bootstrap
-from mesh.shell.service.settings import SETTINGS_FILE, BadSettings
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.system.files import read_file, rename_into_place, require_creatable, sync_directory, write_new_file
 from mesh.shell.system.lock import StoreInUse, lock_directory
-from mesh.spreadsheets.prices import PriceRow
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from reader.register.state import read_register_state
 
 OFFICE: Final = "office"

@@ -10,16 +10,16 @@ from pathlib import Path
 import trio
 
 from mesh.commands.list_import import ImportDialogue, read_price_file
-from mesh.core.cash_rounding import NO_ROUNDING, default_increment, parse_increment
-from mesh.core.currencies import known_currency
-from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.office.list_import import preview_first_prices, preview_prices
 from mesh.office.seller import seller_changes, vat_number_warning
+from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.state import load_office
+from mesh.payments.formats.cash_rounding import NO_ROUNDING, default_increment, parse_increment
+from mesh.payments.formats.currencies import known_currency
+from mesh.payments.formats.currency import Currency
 from mesh.shell.identity.keys import load_identity
-from mesh.spreadsheets.prices import PriceRow
 from reader.program.stall import (
     OFFICE,
     NoStall,

@@ -15,11 +15,11 @@ from typing import Final, TypeVar
 
 import trio
 
-from mesh.entries.latency_body import Measure
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import NONCE_BYTES
-from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.messages import message_of
+from mesh.payments.entries.latency_body import Measure
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import NONCE_BYTES
+from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock

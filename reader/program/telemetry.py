@@ -1,4 +1,4 @@
-"""Log entries in which a reader reports its tap latency. :mod:`mesh.views.monitoring.latency` consumes them."""
+"""Log entries in which a reader reports its tap latency. :mod:`.views.monitoring.latency` consumes them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from contextlib import suppress
 import trio
 
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.latency_body import summarise_taps
 from mesh.errors import StorageError
 from mesh.limits import (
     LATENCY_ENTRY_S_MAX,
@@ -15,7 +14,8 @@ from mesh.limits import (
     LATENCY_TAPS_PER_ENTRY,
     QUOTA_STOP_SHARE,
 )
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.latency_body import summarise_taps
+from mesh.payments.running.device import Device
 from reader.tap.latency_recorder import LatencyRecorder
 
 

@@ -13,9 +13,9 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.core.wristband_id import KEYED_SERIAL, card_id
-from mesh.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord, key_id
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord, key_id
+from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
+from mesh.payments.running.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from reader.card import BLANK_SLOT, FIRST_SEQ, seal

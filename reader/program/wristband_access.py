@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from mesh.core.wristband_id import KEYED_SERIAL
+from mesh.payments.formats.wristband_id import KEYED_SERIAL
 from reader.card import BLANK_SLOT
 from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import ChipIdentity, ChipObstacle, ChipProfile

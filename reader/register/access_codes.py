@@ -8,12 +8,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, NamedTuple
 
-from mesh.core.access_code import access_code, access_link, derive_access_key, is_access_code
 from mesh.core.kinds import Operation
 from mesh.messages import _, sentences, with_full_stop
-from mesh.shell.devices.device import Device
-from mesh.views.config.override_pin import is_override_pin
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.formats.access_code import access_code, access_link, derive_access_key, is_access_code
+from mesh.payments.running.device import Device
+from mesh.payments.views.config.override_pin import is_override_pin
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.web.qr import qr_svg, qr_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.operations import OPERATIONS, TOP_UPS

@@ -10,9 +10,9 @@ from math import ceil
 
 import trio
 
-from mesh.entries.staff import NO_CASHIER, Cashier
 from mesh.messages import _
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.staff import NO_CASHIER, Cashier
+from mesh.payments.running.device import Device
 from reader.register.drawer import Drawer, RegisterError, WrongPin
 from reader.register.state import CONSOLE, RegisterState, SignIns
 

@@ -1,6 +1,6 @@
 """The time of day by which a register prices orders.
 
-While the wall clock is evidently wrong (:mod:`mesh.device.clock_check`), the usual prices apply and staff are warned.
+While the wall clock is evidently wrong (:mod:`.device.clock_check`), the usual prices apply and staff are warned.
 The verdict is computed from memory on each request, so it changes as soon as the clock is set.
 """
 
@@ -13,13 +13,13 @@ from typing import Final
 import trio
 
 from mesh.core.entry import decode_entry
-from mesh.device.clock_check import TOLERANCE_MS, ClockEvidence, ClockFault, find_clock_fault
-from mesh.device.time_source import is_plausible
 from mesh.messages import _, sentences, with_console_text
-from mesh.shell.devices.device import Device
-from mesh.shell.devices.timekeeper import SET_BY_HAND
+from mesh.payments.device.clock_check import TOLERANCE_MS, ClockEvidence, ClockFault, find_clock_fault
+from mesh.payments.device.time_source import is_plausible
+from mesh.payments.running.clock import ClockNotSet, has_clock_service, has_network_time, read_boot_ms
+from mesh.payments.running.device import Device
+from mesh.payments.running.timekeeper import SET_BY_HAND
 from mesh.shell.system.alerts import Alert
-from mesh.shell.system.clock import ClockNotSet, has_clock_service, has_network_time, read_boot_ms
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel

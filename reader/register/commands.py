@@ -23,14 +23,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from mesh.core.currency import Currency
-from mesh.entries.sale import NONCE_BYTES
-from mesh.entries.till import TillAction
 from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.sale import NONCE_BYTES
+from mesh.payments.entries.till import TillAction
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.views.config.automerge_document import FiscalCountry
 from mesh.shell.system.output import Json
-from mesh.views.config.automerge_document import FiscalCountry
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.display.translation import ENGLISH, Translator

@@ -6,24 +6,24 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.giveaway import Amounts, Giveaway, GiveawayReason
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.rules import RULES_ACCOUNTS
-from mesh.entries.tap_body import AbortBody
-from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.errors import LocalError
 from mesh.messages import _, join
-from mesh.shell.devices.device import Device
-from mesh.shell.service.notice_text import author_name
-from mesh.views.wristbands.account import Reimbursement, WristbandAccount
-from mesh.views.wristbands.decisions import covering_decisions
-from mesh.views.wristbands.disputes import disputable_taps
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.reimbursements import SpendBranch, cap_left_minor, credits_for, net_debit
-from mesh.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.rules import RULES_ACCOUNTS
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.service.notice_text import author_name
+from mesh.payments.views.wristbands.account import Reimbursement, WristbandAccount
+from mesh.payments.views.wristbands.decisions import covering_decisions
+from mesh.payments.views.wristbands.disputes import disputable_taps
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.reimbursements import SpendBranch, cap_left_minor, credits_for, net_debit
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from reader.orders.giveaways import giveaway_drafts
 from reader.wristbands.statement import disputed_sides
 

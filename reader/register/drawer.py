@@ -15,19 +15,19 @@ from mesh.core.chain import KnownHead
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.giveaway import Amounts, Giveaway, GiveawayReason
-from mesh.entries.supplement import Supplement
-from mesh.entries.till import TillAction, TillBody, decode_till
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.till import TillAction, TillBody, decode_till
+from mesh.payments.running.device import Device
+from mesh.payments.views.register.day import BusinessDay, business_days, days_of_shifts
+from mesh.payments.views.register.replay import replay_days
+from mesh.payments.views.sales.journal import Journal, fields_of, post_shifts
+from mesh.payments.views.sales.log_order import RegisterLog
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.storage.store import BatchStore
-from mesh.views.register.day import BusinessDay, business_days, days_of_shifts
-from mesh.views.register.replay import replay_days
-from mesh.views.sales.journal import Journal, fields_of, post_shifts
-from mesh.views.sales.log_order import RegisterLog
 from reader.display.notices import CONFIRM_SERVED
 from reader.orders.giveaways import giveaway_drafts
 from reader.orders.saved_order import REGISTER_KEY, split_intent_rows

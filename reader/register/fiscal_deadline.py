@@ -22,12 +22,12 @@ from typing import Final
 
 import trio
 
-from mesh.core.fiscal_mark import FiscalMark, FiscalState
-from mesh.entries.health import Fault, FaultCode
 from mesh.errors import TapmeshError
 from mesh.limits import FISCAL_STOP_S, FISCAL_URGE_S, FISCAL_WARN_S, UNSENT_BYTES_MAX
 from mesh.messages import _, sentences
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState
+from mesh.payments.running.device import Device
 from mesh.shell.system.files import read_file, replace_file
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json

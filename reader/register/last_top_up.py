@@ -11,20 +11,20 @@ from dataclasses import replace
 from itertools import chain, pairwise, takewhile
 from typing import NamedTuple
 
-from mesh.core.currency import Currency
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Operation
 from mesh.core.log_flags import stated_night
-from mesh.device.closing import reader_night
-from mesh.entries.adjustment import Adjustment, decode_adjustment
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.supplement import Supplement, decode_supplement
-from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
-from mesh.entries.till import decode_till
-from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, is_parent, record_hash
 from mesh.messages import _
-from mesh.shell.devices.device import Device
-from mesh.views.wristbands.caps import ZERO_TOTALS, TillCap
+from mesh.payments.device.closing import reader_night
+from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.supplement import Supplement, decode_supplement
+from mesh.payments.entries.tap_body import TapBody, decode_abort, decode_tap
+from mesh.payments.entries.till import decode_till
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, is_parent, record_hash
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillCap
 from reader.orders.operations import TOP_UPS
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.register.drawer import RegisterError

@@ -1,4 +1,4 @@
-"""Read this register's own sales back from its history (:mod:`mesh.device.history`)."""
+"""Read this register's own sales back from its history (:mod:`mesh.payments.device.history`)."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from typing import Final, TypeVar
 
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation
-from mesh.device.history import main_branches, returned_branches
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.receipt_print import decode_print
-from mesh.entries.sale import Order, SaleBody, decode_sale, open_amount_line
-from mesh.entries.supplement import SUPPLEMENT_KINDS, decode_supplement
-from mesh.entries.table import validation_error
-from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
-from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.device.history import main_branches, returned_branches
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.receipt_print import decode_print
+from mesh.payments.entries.sale import Order, SaleBody, decode_sale, open_amount_line
+from mesh.payments.entries.supplement import SUPPLEMENT_KINDS, decode_supplement
+from mesh.payments.entries.table import validation_error
+from mesh.payments.entries.tap_body import TapBody, decode_abort, decode_tap
+from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.payments.running.device import Device
+from mesh.payments.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
+from mesh.payments.views.sales.log_order import money_logs
 from mesh.replication.frontier import Branch, LogState, Segment
-from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
-from mesh.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
-from mesh.views.sales.log_order import money_logs
 from reader.orders.intent import SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder

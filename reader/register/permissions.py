@@ -1,7 +1,7 @@
 """Who may do what at a register with a staff list.
 
 :meth:`Permissions.admit` checks every command against `COMMANDS` before it is parsed. One that gives value away is
-then checked by :meth:`Permissions.authorise`, against :data:`mesh.views.giveaways.rules.RULES`.
+then checked by :meth:`Permissions.authorise`, against :data:`mesh.payments.views.giveaways.rules.RULES`.
 
 A supervisor answers a refusal with `approve PIN`, which repeats the command, or with `approve PIN COMMAND`.
 Only a console may send the latter without a refusal before it.
@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from mesh.device.closing import reader_night
-from mesh.entries.giveaway import Amounts, Giveaway, GiveawayReason
-from mesh.entries.staff import NO_CASHIER
 from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import Message, _, join, message_of, with_console_text
-from mesh.shell.devices.device import Device
-from mesh.views.giveaways.rules import RULES, exceeds_limit
+from mesh.payments.device.closing import reader_night
+from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
+from mesh.payments.entries.staff import NO_CASHIER
+from mesh.payments.running.device import Device
+from mesh.payments.views.giveaways.rules import RULES, exceeds_limit
 from reader.messages import SIGN_IN
 from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register.cashiers import Cashiers

@@ -10,7 +10,7 @@ import trio
 from mesh.core.kinds import Lane
 from mesh.limits import QUOTA_PAYMENT_SHARE, QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
 from mesh.messages import _
-from mesh.shell.devices.device import Device
+from mesh.payments.running.device import Device
 
 POLL_S: Final = 10.0
 NEARLY_USED: Final = _(

@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
-from mesh.core.currency import Currency
 from mesh.core.text import display_width
-from mesh.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.messages import _
-from mesh.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
-from mesh.views.sales.totals import vat_by_rate
+from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
+from mesh.payments.views.sales.totals import vat_by_rate
 from reader.payments.table import HANDLERS
 
 Translate: TypeAlias = Callable[[str], str]

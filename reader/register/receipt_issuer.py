@@ -12,15 +12,15 @@ from functools import partial
 
 import trio
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag, has_flag
-from mesh.entries.receipt_print import COPY_MAX, PrintBody
-from mesh.entries.sale import OrderLine, SaleBody
 from mesh.messages import _
-from mesh.shell.devices.device import Device
-from mesh.views.config.automerge_document import FiscalCountry
-from mesh.views.config.seller import seller_lines
+from mesh.payments.entries.receipt_print import COPY_MAX, PrintBody
+from mesh.payments.entries.sale import OrderLine, SaleBody
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.views.config.automerge_document import FiscalCountry
+from mesh.payments.views.config.seller import seller_lines
 from reader.orders.local_time import format_local_time
 from reader.register.drawer import RegisterError
 from reader.register.escpos import encode_receipt

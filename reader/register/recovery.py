@@ -15,17 +15,17 @@ import trio
 
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.card_refund import decode_card_refund
-from mesh.entries.fields import BODY, KIND
-from mesh.entries.sale import RECEIPT_SKIP_BLOCK, RECEIPT_SKIP_MIN, decode_sale
-from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.errors import PeerError
 from mesh.messages import _, sentences
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.card_refund import decode_card_refund
+from mesh.payments.entries.fields import BODY, KIND
+from mesh.payments.entries.sale import RECEIPT_SKIP_BLOCK, RECEIPT_SKIP_MIN, decode_sale
+from mesh.payments.entries.tap_body import decode_abort, decode_tap
+from mesh.payments.running.device import Device
+from mesh.payments.views.sales.journal import fields_of
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
-from mesh.views.sales.journal import fields_of
 from reader.display.panel_parts import Light, Panel
 from reader.register.drawer import Drawer
 from reader.register.own_sales import scan_own_entries

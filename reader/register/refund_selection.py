@@ -10,15 +10,15 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from mesh.core.currency import Currency
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import DiscountReason, LineKind, OrderLine, SaleBody, Tender
-from mesh.entries.tap_body import TapBody
 from mesh.errors import LocalError
 from mesh.messages import _, message_of
-from mesh.views.register.open_product import OPEN_PRODUCT
-from mesh.views.register.sales import format_plain_amount
-from mesh.views.register.vat import refund_net_amounts
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import DiscountReason, LineKind, OrderLine, SaleBody, Tender
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.register.open_product import OPEN_PRODUCT
+from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.register.vat import refund_net_amounts
 from reader.orders.item_list import AMOUNT, TIP, Item, amount_of, split_items
 from reader.orders.name_index import NameIndex
 from reader.orders.order import CheckoutOrder, OrderPayment

@@ -2,7 +2,7 @@
 
 Both consider the records that have no entry of their own: those that appear in other taps and in earlier reissues, and
 those that this till has read. Payments at a reader that is out of reach are therefore deducted, and taps that it
-aborted are not (:mod:`mesh.views.wristbands.statement`).
+aborted are not (:mod:`mesh.payments.views.wristbands.statement`).
 
 `reissue 3f9a-77c2 not 2` first appends a reimbursement for side 2 of a double spend (:mod:`reader.register.dispute`).
 A power cut between the two steps loses nothing, and the command can be repeated.
@@ -18,29 +18,29 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
-from mesh.core.access_code import parse_credentials
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.entries.giveaway import Amounts, Giveaway
-from mesh.entries.reissue_override import ReissueOverride
-from mesh.entries.staff import NO_CASHIER
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import LocalError
 from mesh.messages import Message, _, join, join_with_word, sentences, with_full_stop
-from mesh.shell.devices.device import Device
-from mesh.shell.service.notice_text import author_name
-from mesh.views.missing_taps import wristband_source
-from mesh.views.night.liveness import bars_out_of_touch
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.number import find_wristband, wristband_number
-from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
-from mesh.views.wristbands.reissues import outgoing_reissues, record_after_reissue
-from mesh.views.wristbands.statement import (
+from mesh.payments.entries.giveaway import Amounts, Giveaway
+from mesh.payments.entries.reissue_override import ReissueOverride
+from mesh.payments.entries.staff import NO_CASHIER
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.access_code import parse_credentials
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.service.notice_text import author_name
+from mesh.payments.views.missing_taps import wristband_source
+from mesh.payments.views.night.liveness import bars_out_of_touch
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.number import find_wristband, wristband_number
+from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
+from mesh.payments.views.wristbands.reissues import outgoing_reissues, record_after_reissue
+from mesh.payments.views.wristbands.statement import (
     AccountStatement,
     records_replaced,
     wristband_statement,
 )
-from mesh.views.wristbands.witnesses import witnessing_taps
+from mesh.payments.views.wristbands.witnesses import witnessing_taps
 from reader.display import assistance
 from reader.register.access_codes import Proof, check_manager_pin, check_proof
 from reader.register.dispute import reimburse_side, reimbursement_text

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.messages import _
-from mesh.views.register.day import BusinessDay
-from mesh.views.register.z_report import ReportHeading, ReportRow, z_report_sections, z_report_title
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.register.day import BusinessDay
+from mesh.payments.views.register.z_report import ReportHeading, ReportRow, z_report_sections, z_report_title
 from reader.register.escpos import PAPER_COLUMNS, transliterate
 from reader.register.receipt import ReceiptRow, Translate, wrap_row
 

@@ -11,13 +11,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.messages import _, message_of, sentences
-from mesh.shell.devices.device import Device
-from mesh.views.lists.staff import cashier_names
-from mesh.views.register.day import BusinessDay
-from mesh.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.views.lists.staff import cashier_names
+from mesh.payments.views.register.day import BusinessDay
+from mesh.payments.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
 from reader.display.panel_parts import Light, Panel
 from reader.messages import type_or_touch
 from reader.orders.local_time import format_local_time

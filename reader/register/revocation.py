@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from mesh.messages import _
-from mesh.shell.devices.device import Device
+from mesh.payments.running.device import Device
 from reader.payments.handler import Pay
 from reader.tap.commands import Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import InvalidCommand

@@ -13,9 +13,9 @@ from contextlib import suppress
 from typing import Final
 
 from mesh.core.kinds import Role
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import RECORD_BYTES, BadWristbandRecord, decode_record, record_hash
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import RECORD_BYTES, BadWristbandRecord, decode_record, record_hash
+from mesh.payments.running.device import Device
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.statement import records_on_chip
 

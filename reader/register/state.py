@@ -16,9 +16,9 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.entries.staff import NO_CASHIER
 from mesh.errors import StorageError
 from mesh.limits import INTENT_BYTES_MAX, SCREENS_REMEMBERED_MAX
+from mesh.payments.entries.staff import NO_CASHIER
 from reader.orders.saved_order import REGISTER_KEY
 from reader.register.wrong_pins import WrongPins
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from mesh.core.kinds import Operation
-from mesh.device.closing import reader_night
-from mesh.entries.ticket import CreditPart
 from mesh.messages import _, sentences
-from mesh.shell.devices.device import Device
-from mesh.views.ticket_tills import may_load
+from mesh.payments.device.closing import reader_night
+from mesh.payments.entries.ticket import CreditPart
+from mesh.payments.running.device import Device
+from mesh.payments.views.ticket_tills import may_load
 from reader.register.drawer import RegisterError
 from reader.tap.commands import NewOrder
 from reader.wristbands.ticket_credit import explain_empty, explain_interruption

@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.messages import _, sentences
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
+from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json
-from mesh.views.register.sales import format_plain_amount
-from mesh.views.wristbands.number import wristband_number
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.messages import type_or_touch

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from mesh.core.currency import Currency, half_width
 from mesh.core.kinds import Operation
-from mesh.entries.adjustment import CreditReason
 from mesh.errors import LocalError
 from mesh.messages import _
-from mesh.views.lists.catalogue import CatalogueView
+from mesh.payments.entries.adjustment import CreditReason
+from mesh.payments.formats.currency import Currency, half_width
+from mesh.payments.views.lists.catalogue import CatalogueView
 from reader.orders.pricing import parse_order
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND

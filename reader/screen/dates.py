@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import trio
 
 from mesh.core.entry import decode_entry
-from mesh.shell.devices.device import Device
+from mesh.payments.running.device import Device
 from reader.register.reply import RegisterReply
 from reader.screen.live import LiveScreen
 from reader.tap.events import Balance, Screen

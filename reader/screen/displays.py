@@ -9,10 +9,10 @@ from typing import Final, Protocol
 import click
 
 from mesh.commands.node import emit_status
-from mesh.core.currency import Currency
 from mesh.messages import capitalise
-from mesh.shell.service.program import Program
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.formats.currency import Currency
+from mesh.payments.service.program import Program
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.display import lines
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply

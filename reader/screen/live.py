@@ -13,8 +13,8 @@ from typing import Final
 
 import trio
 
-from mesh.core.currency import Currency
 from mesh.messages import join
+from mesh.payments.formats.currency import Currency
 from mesh.replication.backlog import Backlog
 from reader.display import panels
 from reader.display.panel_parts import CheckoutStatus, Choice, Light, NightStatus, Panel, ScreenState, Sound

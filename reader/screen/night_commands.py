@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, Protocol
 
-from mesh.device.closing import ReaderNight
 from mesh.messages import _, sentences
+from mesh.payments.device.closing import ReaderNight
 from reader.display.night_text import CLOSE, OPEN, counted_text, night_status, night_text
 from reader.display.panel_parts import NightStatus
 from reader.register.commands import Register, RegisterResult

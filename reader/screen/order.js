@@ -28,7 +28,7 @@ export class Prices {
     return this.sold.some(({ hours }) => hours.length > 0);
   }
 
-  // Mirrors Product.price_at in mesh/entries/catalogue.py. Without a minute, the usual price holds.
+  // Mirrors Product.price_at in mesh/payments/entries/catalogue.py. Without a minute, the usual price holds.
   at(product, minute) {
     for (const [from, until, price] of minute === null ? [] : product.hours) {
       if ((from <= minute && minute < until) || (until < from && !(until <= minute && minute < from))) return price;

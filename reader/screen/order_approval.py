@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from mesh.entries.giveaway import Amounts, Giveaway
-from mesh.entries.sale import NONCE_BYTES
+from mesh.payments.entries.giveaway import Amounts, Giveaway
+from mesh.payments.entries.sale import NONCE_BYTES
 from reader.orders.giveaways import giveaway_of
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder

@@ -15,14 +15,14 @@ import trio
 from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Role
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.sale import LineKind, SaleBody, decode_sale
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.sale import LineKind, SaleBody, decode_sale
+from mesh.payments.running.device import Device
+from mesh.payments.service.status import StatusReporter
+from mesh.payments.views.lists.stock import stock_levels_at
+from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.sales.log_order import money_logs
 from mesh.replication.backlog import Backlog
-from mesh.shell.devices.device import Device
-from mesh.shell.service.status import StatusReporter
-from mesh.views.lists.stock import stock_levels_at
-from mesh.views.register.sales import format_plain_amount
-from mesh.views.sales.log_order import money_logs
 from reader.display.panel_parts import order_choices
 from reader.orders.item_list import AMOUNT
 from reader.orders.local_time import format_local_time

@@ -36,9 +36,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Final
 
-from mesh.entries.catalogue import Catalogue
 from mesh.errors import PeerError
 from mesh.limits import SCREEN_NUMBER_DIGITS_MAX
+from mesh.payments.entries.catalogue import Catalogue
 from mesh.web.http import Request
 from mesh.web.pages import SHARED_FILES
 from reader.display.panel_parts import ScreenState

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from mesh.core.ticket_code import is_ticket_code, ticket_id
-from mesh.views.device_views import DeviceViews
+from mesh.payments.formats.ticket_code import is_ticket_code, ticket_id
+from mesh.payments.views.device_views import DeviceViews
 
 COMMAND: Final = "ticket"
 _QWERTZ: Final = ("yzYZ", "zyZY")

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
-from mesh.core.approval import Approval, tap_digest
 from mesh.core.kinds import Operation
-from mesh.core.online_check import CheckRequest
-from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
+from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
+from mesh.payments.formats.approval import Approval, tap_digest
+from mesh.payments.formats.online_check import CheckRequest
 from reader.orders.intent import Basket
 from reader.tap import phases
 from reader.tap.state import TapState

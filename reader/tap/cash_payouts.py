@@ -10,7 +10,7 @@ from dataclasses import replace
 from hashlib import sha256
 
 from mesh.core.kinds import Operation
-from mesh.entries.tap_body import TAP_ID_BYTES
+from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from reader.card import ValidWristband
 from reader.orders.intent import Basket, Intent
 from reader.orders.order_id import nonce_with_id, order_id_of

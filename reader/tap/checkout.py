@@ -21,19 +21,19 @@ from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from mesh.core.approval import Approval
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.aborted_credit import encode_aborted_credit
-from mesh.entries.card_refund import CardRefund, RefundState
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sighting import encode_sighting
-from mesh.entries.supplement import Supplement
-from mesh.entries.tap_body import AbortBody
-from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import decode_record, key_id, record_hash
-from mesh.views.wristbands.standing import WristbandStanding
+from mesh.payments.entries.aborted_credit import encode_aborted_credit
+from mesh.payments.entries.card_refund import CardRefund, RefundState
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sighting import encode_sighting
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.entries.wristband_record import decode_record, key_id, record_hash
+from mesh.payments.formats.approval import Approval
+from mesh.payments.formats.online_check import CheckRequest
+from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import ValidWristband, record_of, seal
 from reader.orders.giveaways import giveaway_drafts, giveaway_of
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState

@@ -9,8 +9,8 @@ from typing import Protocol, TypeAlias
 import trio
 
 from mesh.core.kinds import Operation
-from mesh.entries.adjustment import CreditReason
-from mesh.entries.ticket import CreditPart
+from mesh.payments.entries.adjustment import CreditReason
+from mesh.payments.entries.ticket import CreditPart
 from reader.orders.intent import Basket, new_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.pricing import PricedOrder

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, TypeAlias
 
-from mesh.core.approval import Approval
-from mesh.core.cash_rounding import round_cash
 from mesh.core.kinds import Operation
-from mesh.core.offline_limits import Limit
-from mesh.entries.card_refund import CardRefund
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.card_refund import CardRefund
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formats.approval import Approval
+from mesh.payments.formats.cash_rounding import round_cash
+from mesh.payments.formats.offline_limits import Limit
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.operations import OperationInfo
 from reader.orders.order import CheckoutOrder

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from mesh.entries.latency_body import Measure, TapTimes
 from mesh.limits import LATENCY_TAPS_MAX
+from mesh.payments.entries.latency_body import Measure, TapTimes
 from mesh.shell.monitoring.samples import Histogram
 from mesh.shell.system.tap_delays import TapDelays
 

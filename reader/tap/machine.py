@@ -34,10 +34,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from mesh.entries.wristband_record import WristbandRecord
 from mesh.errors import LocalError
 from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
+from mesh.payments.entries.wristband_record import WristbandRecord
 from reader.card import BlankWristband, ValidWristband
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.operations import TICKET_CREDIT, TOP_UPS, Handover

@@ -24,9 +24,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.transaction import CREDITS
 from mesh.limits import SALE_TENDERS_MAX
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.transaction import CREDITS
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import TOP_UPS
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount

@@ -9,16 +9,16 @@ from typing import Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
-from mesh.core.online_check import CheckRequest
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.card_refund import CardRefund
-from mesh.entries.wristband_record import WristbandRecord
+from mesh.payments.entries.card_refund import CardRefund
+from mesh.payments.entries.wristband_record import WristbandRecord
+from mesh.payments.formats.online_check import CheckRequest
+from mesh.payments.views.register.vouchers import Redemption
+from mesh.payments.views.tickets.credit import TicketCredit
+from mesh.payments.views.wristbands.caps import TillTotals
+from mesh.payments.views.wristbands.standing import WristbandStanding
 from mesh.ports import StatementSigner
 from mesh.replication.trust import TrustView
-from mesh.views.register.vouchers import Redemption
-from mesh.views.tickets.credit import TicketCredit
-from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import OpenIntent, SalesState
 from reader.tap.events import Event
 from reader.wristbands.authorisation import PresentedWristband

@@ -11,8 +11,8 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from typing import Final
 
-from mesh.entries.card_refund import CardRefund
 from mesh.messages import _
+from mesh.payments.entries.card_refund import CardRefund
 from reader.orders.intent import Basket
 from reader.orders.saved_order import SavedOrder
 from reader.payments.top_up_voids import refund_order

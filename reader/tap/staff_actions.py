@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import CREDITS
 from mesh.messages import _
+from mesh.payments.entries.transaction import CREDITS
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order_id import order_id_of
 from reader.payments.refunds import plan_refund

@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
-from mesh.core.cash_rounding import NO_ROUNDING
 from mesh.core.kinds import Operation
-from mesh.views.register.vouchers import Redemption
-from mesh.views.tickets.credit import TicketCredit
-from mesh.views.wristbands.standing import WristbandStanding
+from mesh.payments.formats.cash_rounding import NO_ROUNDING
+from mesh.payments.views.register.vouchers import Redemption
+from mesh.payments.views.tickets.credit import TicketCredit
+from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import record_of
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder

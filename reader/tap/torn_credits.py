@@ -20,12 +20,12 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import decode_record
 from mesh.messages import _, sentences, with_console_text
-from mesh.views.wristbands.missing_top_ups import TOP_UPS
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.standing import WristbandStanding
+from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.orders.intent import Basket, Intent, OpenIntent
 from reader.orders.operations import TOP_UP_VOID
 from reader.payments.split import belongs_to

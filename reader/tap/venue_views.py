@@ -8,27 +8,34 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from mesh.core.approval import ATTEMPTS, parse_approval
 from mesh.core.chain import EntryBatch
-from mesh.core.chip_keys import ChipKeys
-from mesh.core.currency import Currency
 from mesh.core.kinds import Role
-from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
-from mesh.core.wristband_id import card_id
-from mesh.entries.card_refund import CardRefund
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.wristband_record import NO_PARENT, RECORD_VERSION, WristbandRecord, is_writer, key_id, record_hash
 from mesh.messages import _, join_with_word
-from mesh.views.config.document import VenueConfig
-from mesh.views.device_views import DeviceViews
-from mesh.views.register.vouchers import Redemption
-from mesh.views.ticket_tills import may_have_unseen_duplicate
-from mesh.views.tickets.credit import TicketCredit
-from mesh.views.tickets.duplicates import held_duplicates, shares_credit
-from mesh.views.wristbands.adjustments import credited_top_ups
-from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.replacements import held_back_minor
-from mesh.views.wristbands.standing import WristbandStanding
+from mesh.payments.entries.card_refund import CardRefund
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.wristband_record import (
+    NO_PARENT,
+    RECORD_VERSION,
+    WristbandRecord,
+    is_writer,
+    key_id,
+    record_hash,
+)
+from mesh.payments.formats.approval import ATTEMPTS, parse_approval
+from mesh.payments.formats.chip_keys import ChipKeys
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
+from mesh.payments.formats.wristband_id import card_id
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.register.vouchers import Redemption
+from mesh.payments.views.ticket_tills import may_have_unseen_duplicate
+from mesh.payments.views.tickets.credit import TicketCredit
+from mesh.payments.views.tickets.duplicates import held_duplicates, shares_credit
+from mesh.payments.views.wristbands.adjustments import credited_top_ups
+from mesh.payments.views.wristbands.caps import TillTotals
+from mesh.payments.views.wristbands.replacements import held_back_minor
+from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, read_card
 from reader.tap.ports import TapVenue
 from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, unsettled_debits, usable_after

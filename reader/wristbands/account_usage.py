@@ -11,12 +11,12 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
-from mesh.views.wristbands.replacements import with_predecessors
-from mesh.views.wristbands.statement import direct_amounts
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.payments.views.wristbands.statement import direct_amounts
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.wristbands.unlogged_records import exact_balance
 
 _DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.wristband_record import decode_record
 from mesh.messages import _
+from mesh.payments.entries.wristband_record import decode_record
 from reader.card import ValidWristband
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket

@@ -21,15 +21,21 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest, CheckVerdict
-from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, WristbandRecord, decode_record, record_hash
 from mesh.messages import _, capitalise, message_of, sentences
-from mesh.views.wristbands.caps import ZERO_TOTALS, TillTotals
-from mesh.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
+from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.entries.wristband_record import (
+    PACKED_VERSION,
+    RECORD_VERSION,
+    WristbandRecord,
+    decode_record,
+    record_hash,
+)
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
+from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals
+from mesh.payments.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
 from reader.card import (
     FIRST_SEQ,
     AllowanceUsedUp,

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, assert_never
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.core.offline_limits import Caps, Limit
-from mesh.core.online_check import CheckVerdict
 from mesh.messages import _, sentences
-from mesh.views.wristbands.caps import TillCap, TillTotals
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.offline_limits import Caps, Limit
+from mesh.payments.formats.online_check import CheckVerdict
+from mesh.payments.views.wristbands.caps import TillCap, TillTotals
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 
 GO_TO_TILL: Final = _("Please take your wristband to a till for help.")

@@ -5,7 +5,7 @@ The offline counters are part of the signed wristband record. These rules apply,
 1. The counters reset with this tap if the record read is settled, or was approved by an online check. A record is
    settled if an acknowledgement covers its tap and the local account is not negative: an acknowledgement proves that
    the service has the tap, not that the tap was funded.
-2. An approval lifts the limits for the one tap that it was requested for (:mod:`mesh.core.approval`).
+2. An approval lifts the limits for the one tap that it was requested for (:mod:`mesh.payments.formats.approval`).
 3. Otherwise a tap that would exceed one of the four limits needs an online check. The ceiling and the tap limit apply
    to the record's counters, and to the account's unsettled debits (:mod:`reader.wristbands.account_usage`).
 4. Whatever its record says, a wristband may overdraw its locally known account by at most the ceiling. This admits a
@@ -26,15 +26,15 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
 
-from mesh.core.approval import Approval
 from mesh.core.chain import EntryBatch, Fields
 from mesh.core.kinds import Kind
-from mesh.core.offline_limits import Limit, OfflineLimits
-from mesh.core.online_check import CheckResponse
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 from mesh.errors import PeerError
 from mesh.limits import VELOCITY_SAMPLES_MAX, VELOCITY_WINDOW_S_MAX
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
+from mesh.payments.formats.approval import Approval
+from mesh.payments.formats.offline_limits import Limit, OfflineLimits
+from mesh.payments.formats.online_check import CheckResponse
 
 _US_PER_S: Final = 1_000_000
 

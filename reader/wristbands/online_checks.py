@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.core.online_check import CheckRequest, CheckResponse
-from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.limits import CHECK_TIMEOUT_S
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.online_check import CheckRequest, CheckResponse
 from reader.wristbands.offline_limits import OnlineCheckState
 
 _TIMEOUT_US: Final = int(CHECK_TIMEOUT_S * 1_000_000)

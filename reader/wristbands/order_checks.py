@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.limits import SALE_TENDERS_MAX
 from mesh.messages import _
-from mesh.views.wristbands.caps import TillCap, TillTotals, first_exceeded_cap
+from mesh.payments.entries.tap_validation import REQUIRED_ROLE
+from mesh.payments.views.wristbands.caps import TillCap, TillTotals, first_exceeded_cap
 from reader.orders.intent import Basket
 from reader.orders.operations import CREDIT, TOP_UP_VOID
 from reader.wristbands import decline_text

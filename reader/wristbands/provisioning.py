@@ -5,9 +5,9 @@ Each may raise :class:`ChipLost`, after which the same call on the next activati
 
 from __future__ import annotations
 
-from mesh.core.chip_keys import ChipKeys
-from mesh.core.wristband_id import card_id
 from mesh.messages import _
+from mesh.payments.formats.chip_keys import ChipKeys
+from mesh.payments.formats.wristband_id import card_id
 from reader.chips.ntag424 import NOT_FACTORY_STATE, Ntag424Chip
 from reader.chips.profile import ChipIdentity, ChipProfile, ChipRefused, WristbandContext
 from reader.wristbands.terms import VenueTerms

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from mesh.core.online_check import CheckRequest
 from mesh.messages import sentences
-from mesh.views.wristbands.standing import TapRef
+from mesh.payments.formats.online_check import CheckRequest
+from mesh.payments.views.wristbands.standing import TapRef
 from reader.messages import NOT_CHARGED
 from reader.wristbands.decline_text import GO_TO_TILL
 

@@ -11,15 +11,15 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.transaction import CORRECTED, CREDITS, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.decisions import is_decided, rejected_records
-from mesh.views.wristbands.reimbursements import SpendBranch, spend_branches
-from mesh.views.wristbands.statement import account_statement, direct_amounts, missing_writes
-from mesh.views.wristbands.top_up_voids import find_top_up_voids
-from mesh.views.wristbands.view import WristbandsView
-from mesh.views.wristbands.witnesses import WitnessedRecord
+from mesh.payments.entries.transaction import CORRECTED, CREDITS, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.decisions import is_decided, rejected_records
+from mesh.payments.views.wristbands.reimbursements import SpendBranch, spend_branches
+from mesh.payments.views.wristbands.statement import account_statement, direct_amounts, missing_writes
+from mesh.payments.views.wristbands.top_up_voids import find_top_up_voids
+from mesh.payments.views.wristbands.view import WristbandsView
+from mesh.payments.views.wristbands.witnesses import WitnessedRecord
 from reader.card import InconsistentWristband, UnreadableWristband, ValidWristband
 from reader.orders.operations import OPERATIONS, TOP_UP_VOID, OperationInfo
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal

@@ -7,10 +7,10 @@ account. Later records inherit that limit, because an honest bar copies a forged
 
 from __future__ import annotations
 
-from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
-from mesh.entries.wristband_record import PACKED_VERSION, WristbandRecord, decode_record, record_hash
-from mesh.views.device_views import DeviceViews
-from mesh.views.membership.returns import may_have_mac_key
+from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
+from mesh.payments.entries.wristband_record import PACKED_VERSION, WristbandRecord, decode_record, record_hash
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.membership.returns import may_have_mac_key
 
 
 def missing_signer(views: DeviceViews, card: bytes, digest: bytes, writer: bytes) -> str | None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from mesh.core.cash_rounding import NO_ROUNDING
-from mesh.core.chip_keys import ChipKeys
-from mesh.core.currency import Currency
-from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
+from mesh.payments.formats.cash_rounding import NO_ROUNDING
+from mesh.payments.formats.chip_keys import ChipKeys
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
 
 
 @dataclass(frozen=True, slots=True)

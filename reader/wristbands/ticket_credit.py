@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from mesh.core.currency import Currency
-from mesh.formatting.labels import format_local_minute
 from mesh.messages import _, sentences
-from mesh.views.tickets.credit import TicketCredit
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.views.tickets.credit import TicketCredit
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.wristbands.refusal import DeclineReason, TapRefusal
 
 

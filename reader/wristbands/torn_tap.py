@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, parent_field, record_hash
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, parent_field, record_hash
 from reader.card import BlankWristband, CardView, ValidWristband, record_of
 from reader.orders.intent import Intent
 

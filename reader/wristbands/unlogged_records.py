@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
-from mesh.entries.wristband_record import WristbandRecord, decode_record, record_hash
-from mesh.views.wristbands.adjustments import settled_records
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
+from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
+from mesh.payments.views.wristbands.adjustments import settled_records
+from mesh.payments.views.wristbands.view import WristbandsView
 
 
 def is_unposted_write(cards: WristbandsView, card: bytes, digest: bytes) -> bool:

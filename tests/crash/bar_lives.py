@@ -17,13 +17,13 @@ import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import StorageError
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.disk import Disk, DiskVfs, Image
 from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
 from mesh.testing.shell.machine import SimMachine
 from mesh.testing.virtual.authority import VenueAuthority
 from mesh.testing.virtual.trace import Trace
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
 from reader.orders.intent import OpenIntent

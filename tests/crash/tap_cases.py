@@ -12,17 +12,17 @@ import trio
 import trio.testing
 
 from mesh.core.chain import parse_genesis, validate_batch
-from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
-from mesh.core.wristband_id import card_id
-from mesh.entries.tap_body import TAP_ID_BYTES, TapBody, decode_abort, decode_tap
-from mesh.entries.wristband_record import key_id
+from mesh.payments.entries.tap_body import TAP_ID_BYTES, TapBody, decode_abort, decode_tap
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.wristband_id import card_id
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.disk import Disk, Error, Failure, Fate, Image
 from mesh.testing.medium import Medium
 from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
 from mesh.testing.shell.invariants import read_all_logs
-from mesh.views.wristbands.view import WristbandsView
 from reader.card import ValidWristband, next_record, read_card, seal
 from reader.chips.profile import ChipProfile, WristbandContext
 from reader.orders.intent import OpenIntent

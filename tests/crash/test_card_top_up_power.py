@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from mesh.testing.shell.checkout import EmulatedWristband
 from mesh.testing.shell.split_payments import POLL_S, SimCashier

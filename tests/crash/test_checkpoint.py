@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from mesh.errors import StorageError
+from mesh.payments.running.device import open_device
 from mesh.shell.devices.checkpoints import SETTLE_S
-from mesh.shell.devices.device import open_device
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.damage import MARKER_SUFFIX
 from mesh.shell.storage.store import OWN_FILE

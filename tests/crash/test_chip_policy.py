@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.testing.disk import Disk
 from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
 from reader.card import record_of

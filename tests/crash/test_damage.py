@@ -18,10 +18,10 @@ from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.shell.devices.device import open_device
+from mesh.payments.running.device import open_device
+from mesh.payments.storage.quarantine import NothingToQuarantine, SalvageCounts, quarantine_replica
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.damage import StoreMissing, open_own_store
-from mesh.shell.storage.quarantine import NothingToQuarantine, SalvageCounts, quarantine_replica
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.lock import StoreInUse

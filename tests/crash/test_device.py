@@ -11,11 +11,11 @@ import trio
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import StorageError
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.running.device import Device, open_device
 from mesh.replication.frontier import Segment
-from mesh.shell.devices.device import Device, open_device
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from reader.orders.intent import Intent, IntentDraft, OpenIntent
 from reader.program.journal import DeviceJournal, open_journal

@@ -13,9 +13,9 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane
 from mesh.core.kinds import Operation as Money
-from mesh.core.offline_limits import ConfiguredLimits
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.disk import DiskVfs, Operation
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.chips.timing import Chip
 from reader.program.app import identity_of
 from reader.program.warm_up import warm

@@ -13,7 +13,8 @@ from typing import Final
 
 import pytest
 
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.register.voucher_number import make_voucher_number
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from mesh.testing.shell.checkout import EmulatedWristband
 from mesh.testing.shell.split_payments import (
@@ -23,7 +24,6 @@ from mesh.testing.shell.split_payments import (
     ScriptedPayment,
     SimCashier,
 )
-from mesh.views.register.voucher_number import make_voucher_number
 from reader.chips.timing import Chip
 from reader.payments.handler import Pay
 from reader.tap.events import Screen

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.core.offline_limits import DEFAULT_VELOCITY_TAPS
-from mesh.entries.latency_body import Measure
+from mesh.payments.entries.latency_body import Measure
+from mesh.payments.formats.offline_limits import DEFAULT_VELOCITY_TAPS
 from mesh.testing.disk import DiskVfs
 from mesh.testing.shell.checkout import TearPoint
 from reader.chips.timing import Chip

@@ -11,7 +11,6 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from mesh.core.acknowledgement import verify_acknowledgement
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.codec import NotCanonical, decode_array, encode
 from mesh.core.enrolment import make_request, parse_request
@@ -19,14 +18,15 @@ from mesh.core.entry import SIGNATURE_BYTES, decode_entry, entry_id
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Role
 from mesh.core.signing import Domain
-from mesh.entries.automerge_change import HASH_BYTES, parse_change
-from mesh.entries.table import body_fields
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.tap_validation import ValidTap, author_of, read_tap
-from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, key_id
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
-from mesh.views.config.document import VenueConfigView
-from mesh.views.wristbands.evidence import verify_proof
+from mesh.payments.entries.automerge_change import HASH_BYTES, parse_change
+from mesh.payments.entries.table import body_fields
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.tap_validation import ValidTap, author_of, read_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, key_id
+from mesh.payments.formats.acknowledgement import verify_acknowledgement
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.document import VenueConfigView
+from mesh.payments.views.wristbands.evidence import verify_proof
 from reader.card import BlankWristband, ValidWristband, is_child, read_card
 from tests.fuzz.targets import ACK_BATCH, RECEIPT, WORLD, A, B, Target
 from tests.support.factory import EnrolledDevice, seal

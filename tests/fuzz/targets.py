@@ -37,20 +37,6 @@ from gateway.settlement_api import (
     encode_upload,
     encode_upload_response,
 )
-from mesh.core.acknowledgement import (
-    Acknowledgement,
-    decode_acknowledgement,
-    encode_origin,
-    peek_head,
-    sign_acknowledgement,
-)
-from mesh.core.acknowledgement_batch import (
-    AcknowledgedHead,
-    AcknowledgementBatch,
-    decode_acknowledgement_batch,
-    sign_acknowledgement_batch,
-)
-from mesh.core.approval import Approval, decode_release
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.chain import KnownHead, encode_batch, encode_genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode, encode
@@ -63,44 +49,42 @@ from mesh.core.enrolment import (
     parse_response,
 )
 from mesh.core.entry import LOG_ID_BYTES, SIGNATURE_BYTES, Entry, Position, decode_entry, entry_id
-from mesh.core.fiscal_mark import Begun, FiscalState, decode_mark, sign_mark
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import (
-    CheckRequest,
-    CheckResponse,
-    CheckVerdict,
-    decode_check_request,
-    decode_check_response,
-    sign_check_response,
+from mesh.errors import PeerError
+from mesh.limits import FRAME_BYTES_MAX
+from mesh.payments.entries import bank_payout, trader
+from mesh.payments.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
+from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
+from mesh.payments.entries.card_refund import CardRefund, RefundState, decode_card_refund
+from mesh.payments.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
+from mesh.payments.entries.clocks import ClockOffset, decode_clocks, encode_clocks
+from mesh.payments.entries.confirmation import decode_confirmation, encode_confirmation
+from mesh.payments.entries.device_return import DeviceReturn, decode_device_return
+from mesh.payments.entries.end import EndBody, UnfinishedTap, decode_end
+from mesh.payments.entries.giveaway import Giveaway, GiveawayReason, decode_giveaway
+from mesh.payments.entries.health import Fault, Health, decode_health
+from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
+from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason, decode_manager_adjustment
+from mesh.payments.entries.night_mark import (
+    NightEvent,
+    NightMark,
+    SignOff,
+    SignOffType,
+    decode_night_mark,
+    decode_sign_off,
 )
-from mesh.core.succession import sign_succession, verify_succession
-from mesh.entries import bank_payout, trader
-from mesh.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
-from mesh.entries.adjustment import Adjustment, decode_adjustment
-from mesh.entries.card_refund import CardRefund, RefundState, decode_card_refund
-from mesh.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
-from mesh.entries.clocks import ClockOffset, decode_clocks, encode_clocks
-from mesh.entries.confirmation import decode_confirmation, encode_confirmation
-from mesh.entries.device_return import DeviceReturn, decode_device_return
-from mesh.entries.end import EndBody, UnfinishedTap, decode_end
-from mesh.entries.giveaway import Giveaway, GiveawayReason, decode_giveaway
-from mesh.entries.health import Fault, Health, decode_health
-from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
-from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason, decode_manager_adjustment
-from mesh.entries.night_mark import NightEvent, NightMark, SignOff, SignOffType, decode_night_mark, decode_sign_off
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.receipt_print import PrintBody, decode_print
-from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
-from mesh.entries.reissue_override import ReissueOverride, decode_reissue_override
-from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
-from mesh.entries.sighting import decode_sighting, encode_sighting
-from mesh.entries.staff import decode_supervisors
-from mesh.entries.stock import Delivery, decode_delivery
-from mesh.entries.tap_body import decode_abort, decode_tap
-from mesh.entries.ticket import (
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.receipt_print import PrintBody, decode_print
+from mesh.payments.entries.reimbursement import ReimbursementBody, decode_reimbursement
+from mesh.payments.entries.reissue_override import ReissueOverride, decode_reissue_override
+from mesh.payments.entries.rules import RULES_LATEST, decode_rules, encode_rules
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
+from mesh.payments.entries.sighting import decode_sighting, encode_sighting
+from mesh.payments.entries.staff import decode_supervisors
+from mesh.payments.entries.stock import Delivery, decode_delivery
+from mesh.payments.entries.tap_body import decode_abort, decode_tap
+from mesh.payments.entries.ticket import (
     TicketList,
     TicketLoad,
     decode_ticket_ack,
@@ -108,13 +92,36 @@ from mesh.entries.ticket import (
     decode_ticket_load,
     encode_ticket_ack,
 )
-from mesh.entries.top_up_credit import TopUpCredit, decode_top_up_credit
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.errors import PeerError
-from mesh.limits import FRAME_BYTES_MAX
+from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.acknowledgement import (
+    Acknowledgement,
+    decode_acknowledgement,
+    encode_origin,
+    peek_head,
+    sign_acknowledgement,
+)
+from mesh.payments.formats.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    decode_acknowledgement_batch,
+    sign_acknowledgement_batch,
+)
+from mesh.payments.formats.approval import Approval, decode_release
+from mesh.payments.formats.fiscal_mark import Begun, FiscalState, decode_mark, sign_mark
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import (
+    CheckRequest,
+    CheckResponse,
+    CheckVerdict,
+    decode_check_request,
+    decode_check_response,
+    sign_check_response,
+)
+from mesh.payments.formats.succession import sign_succession, verify_succession
+from mesh.payments.views.wristbands.evidence import make_proof, verify_proof
 from mesh.replication.messages import decode_message, encode_message
 from mesh.replication.priority import Priority
-from mesh.views.wristbands.evidence import make_proof, verify_proof
 from reader.bank_cards import caisse_ap
 from tests.support.fiscal.acknowledgements import RECORD, mark_about
 from tests.vectors.fiscal_marks import OUTAGE

@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.currency import Currency
 from mesh.errors import LocalError
-from mesh.spreadsheets.devices import read_device_list
-from mesh.spreadsheets.prices import read_prices
-from mesh.spreadsheets.staff import read_staff
-from mesh.spreadsheets.stock import read_stock
+from mesh.office.spreadsheets.devices import read_device_list
+from mesh.office.spreadsheets.prices import read_prices
+from mesh.office.spreadsheets.staff import read_staff
+from mesh.office.spreadsheets.stock import read_stock
+from mesh.payments.formats.currency import Currency
 from tests.support.workbooks import parts_of, workbook, zipped
 
 READERS = (

@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 from mesh.core.codec import Value, encode
 from mesh.core.entry import SIGNATURE_BYTES, decode_entry
 from mesh.core.kinds import Kind, Role
-from mesh.entries.tap_body import decode_tap, decode_taps
 from mesh.errors import PeerError
 from mesh.limits import HELLO_FRAME_BYTES_MAX
+from mesh.payments.entries.tap_body import decode_tap, decode_taps
+from mesh.payments.views.wristbands.evidence import verify_proof
 from mesh.replication.messages import WIRE_VERSION, decode_message
-from mesh.views.wristbands.evidence import verify_proof
 from tests.fuzz.catalogue import check
 from tests.fuzz.signed import SIGNED
 from tests.fuzz.targets import PLAIN, A

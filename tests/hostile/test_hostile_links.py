@@ -15,8 +15,8 @@ from mesh.core.chain import encode_batch
 from mesh.core.codec import encode
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Role
+from mesh.payments.running.notices import DownloadPlanned
 from mesh.replication import messages
-from mesh.shell.devices.notices import DownloadPlanned
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context
 from tests.support.factory import EnrolledDevice, LogWriter, Venue

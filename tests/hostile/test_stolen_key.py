@@ -9,8 +9,8 @@ import trio
 
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.tap_body import AbortBody
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.running.device import Device, open_device
 from tests.support.factory import LogWriter, Venue
 from tests.support.replication.hostile_peers import OWN_ENTRIES, ZONE, Scene, runs, scene
 

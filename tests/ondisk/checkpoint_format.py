@@ -24,11 +24,11 @@ from mesh.core.entry import LOG_ID_BYTES, entry_id
 from mesh.core.kinds import Kind
 from mesh.core.tables import Tables
 from mesh.device.coverage import Coverage
+from mesh.payments.views.device_views import DeviceViews
 from mesh.replication import events
 from mesh.replication.node import Node
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CheckpointFile
-from mesh.views.device_views import DeviceViews
 from tests.support.processes.event import unpack_event
 
 CORPUS = Path(__file__).parent / "checkpoint_corpus"

@@ -24,10 +24,10 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.codec import encode
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.supplement import Supplement
-from mesh.entries.wristband_record import decode_record
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.views.wristbands.evidence import make_proof
 from mesh.shell.storage.store import BatchStore, Durability
-from mesh.views.wristbands.evidence import make_proof
 from reader.orders.intent import IntentDraft
 from reader.orders.saved_order import REGISTER_KEY
 from reader.register.state import RegisterState, SignIns

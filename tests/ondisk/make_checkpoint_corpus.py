@@ -12,32 +12,32 @@ from tempfile import TemporaryDirectory
 import cbor2
 from hypothesis import Phase, given, settings
 
-from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
-from mesh.core.approval import Approval
 from mesh.core.bundle_key import BOX_BYTES, KeyName, encode_sealed_keys
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
-from mesh.entries.aborted_credit import encode_aborted_credit
-from mesh.entries.adjustment import Adjustment, CreditReason
-from mesh.entries.bank_payout import ReversalReason
-from mesh.entries.card_refund import CardRefund, RefundState
-from mesh.entries.case_decision import CaseAction, CaseDecision
-from mesh.entries.confirmation import encode_confirmation
-from mesh.entries.device_return import DeviceReturn
-from mesh.entries.giveaway import Giveaway, GiveawayReason
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.night_mark import FirstNight
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.reissue_override import ReissueOverride
-from mesh.entries.sighting import encode_sighting
-from mesh.entries.staff import Cashier, StaffList
-from mesh.entries.supplement import Supplement
-from mesh.entries.ticket import TicketList
-from mesh.entries.top_up_credit import TopUpCredit
-from mesh.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
-from mesh.entries.wristband_record import key_id, record_hash
+from mesh.payments.entries.aborted_credit import encode_aborted_credit
+from mesh.payments.entries.adjustment import Adjustment, CreditReason
+from mesh.payments.entries.bank_payout import ReversalReason
+from mesh.payments.entries.card_refund import CardRefund, RefundState
+from mesh.payments.entries.case_decision import CaseAction, CaseDecision
+from mesh.payments.entries.confirmation import encode_confirmation
+from mesh.payments.entries.device_return import DeviceReturn
+from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.night_mark import FirstNight
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.reissue_override import ReissueOverride
+from mesh.payments.entries.sighting import encode_sighting
+from mesh.payments.entries.staff import Cashier, StaffList
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.ticket import TicketList
+from mesh.payments.entries.top_up_credit import TopUpCredit
+from mesh.payments.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
+from mesh.payments.entries.wristband_record import key_id, record_hash
+from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.payments.formats.approval import Approval
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from tests.ondisk.checkpoint_format import CORPUS

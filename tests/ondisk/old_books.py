@@ -17,9 +17,9 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest
-from mesh.entries.wristband_record import record_hash
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest
 from tests.support.factory import LogWriter, Venue, Wristband
 
 EPOCH: Final = b"an old ledger..."

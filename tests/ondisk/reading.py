@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_device_certificate, parse_venue_root
+from mesh.payments.running.device import Device
 from mesh.replication.events import Revoked
-from mesh.shell.devices.device import Device
 from mesh.shell.identity.keys import Identity, create_key_file, read_certificate
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import BatchStore, Durability

@@ -16,7 +16,7 @@ from operator import itemgetter
 import psycopg
 import pytest
 
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.night.closing import tapmesh
 from tests.support.processes.deployment import (
     Reader,

@@ -13,8 +13,8 @@ import pytest
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_venue_root
+from mesh.payments.storage.read_only import inspect_directory
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.storage.read_only import inspect_directory
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from tests.ondisk.reading import LEDGER, OWN, REPLICA, ROOT, describe

@@ -10,10 +10,10 @@ from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Role
-from mesh.shell.archive.archive import verify_archive, write_archive
+from mesh.payments.archive.archive import verify_archive, write_archive
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.assemble import night_report
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.service.night import open_holdings
-from mesh.views.night.assemble import night_report
 from tests.support.factory import NOON_MS
 from tests.support.histories.nights import nights
 from tests.support.tiers import costly_examples

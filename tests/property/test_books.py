@@ -19,9 +19,9 @@ from mesh.core.chain import encode_batch, parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind
-from mesh.entries.tap_body import decode_abort, decode_tap
-from mesh.entries.wristband_record import decode_record, is_parent, is_writer, key_id, record_hash
-from mesh.views.device_views import DeviceViews
+from mesh.payments.entries.tap_body import decode_abort, decode_tap
+from mesh.payments.entries.wristband_record import decode_record, is_parent, is_writer, key_id, record_hash
+from mesh.payments.views.device_views import DeviceViews
 from tests.support.histories.ledger import Evening
 from tests.support.replication.network import runs_of
 from tests.support.settlement.memory_rows import MemoryRows

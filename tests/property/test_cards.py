@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.views.wristbands.standing import WristbandStatus
+from mesh.payments.views.wristbands.standing import WristbandStatus
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.wristbands import (
     BARS,

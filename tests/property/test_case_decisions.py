@@ -13,8 +13,8 @@ from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch
-from mesh.entries.rules import RULES_LATEST
-from mesh.views.wristbands.cases import find_cases
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.views.wristbands.cases import find_cases
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.decisions import Dispute, upload
 from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views

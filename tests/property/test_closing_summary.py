@@ -14,10 +14,10 @@ from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.summary import closing_summary, replica_summary
 from gateway.settlement.reports.takings_report import stored_balances, wristband_rows
 from mesh.core.kinds import Kind
-from mesh.views.night.assemble import night_report
-from mesh.views.night.scope import WHOLE_EVENT
-from mesh.views.night.shifts import stored_shifts
-from mesh.views.night.wristbands import TapReader, examine_wristbands
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.scope import WHOLE_EVENT
+from mesh.payments.views.night.shifts import stored_shifts
+from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from tests.support.histories.adjustments import AdjustedHistory
 from tests.support.histories.clone_case import MANAGERS, VENUE, uploads
 from tests.support.histories.decisions import upload

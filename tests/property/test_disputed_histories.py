@@ -12,10 +12,10 @@ from gateway.office.text.cases_json import cases_document, history_document
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.rules import RULES_ACCOUNTS
-from mesh.views.wristbands.cases import find_cases
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.rules import RULES_ACCOUNTS
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.wristbands.cases import find_cases
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
 from tests.support.histories.decisions import upload

@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.acknowledgement import decode_acknowledgement
 from mesh.core.revocation import parse_revocation
 from mesh.core.tables import Tables
 from mesh.limits import STORE_EPOCHS_MAX
+from mesh.payments.formats.acknowledgement import decode_acknowledgement
+from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.replication.trust import TrustView
-from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from tests.support.devices.saved_tables import save
 from tests.support.settlement.epochs import GATEWAY, OTHER, OWN, SERVICES, VENUE, batch, receipt, succession
 

@@ -22,7 +22,7 @@ from gateway.fiscal.state import Chain, decode_chain, encode_chain
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import OrderLine, SaleBody
+from mesh.payments.entries.sale import OrderLine, SaleBody
 from tests.support.factory import LogWriter, Venue
 from tests.support.fiscal.sales import BEERS, DECLARED, PRICES, SOLD_MS, sold
 

@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.entry import SIGNATURE_BYTES
-from mesh.core.fiscal_mark import FiscalMark, FiscalState, sign_mark
 from mesh.core.kinds import Role
 from mesh.limits import FISCAL_CLAIMS_MAX
-from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
+from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState, sign_mark
+from mesh.payments.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from tests.support.factory import Venue
 from tests.support.fiscal.acknowledgements import mark_about
 from tests.vectors.make import STRANGERS

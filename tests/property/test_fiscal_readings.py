@@ -21,10 +21,10 @@ from gateway.fiscal_trial.vat import VAT_EXEMPTIONS, VAT_RATES
 from gateway.fiscal_trial.wire import TrialRequest
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.limits import SALE_LINES_MAX, SALE_TENDERS_MAX
-from mesh.views.register.vat import net_amounts
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.views.register.vat import net_amounts
 from tests.support.fiscal.sales import DECLARED, PRICES, SOLD_MS
 
 RATES: Final = {1: 2000, 2: 1000, 3: None, 5: 550}

@@ -16,8 +16,8 @@ from gateway.fiscal.resources import ApiError
 from gateway.fiscal.takeover import LedgerIncomplete
 from gateway.fiscal_trial.resources import set_system_mode
 from gateway.fiscal_trial.state import RecordRefusal
-from mesh.core.fiscal_mark import FiscalState
-from mesh.entries.sale import LineKind
+from mesh.payments.entries.sale import LineKind
+from mesh.payments.formats.fiscal_mark import FiscalState
 from tests.support.fiscal.sales import BEERS, sold
 from tests.support.fiscal.simulation import FISH, HOUR_MS, Agent, Api, Register, refund_line
 

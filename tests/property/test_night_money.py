@@ -10,13 +10,13 @@ from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.takings import compute_takings
 from gateway.settlement.reports.takings_report import takings_fields
 from gateway.settlement_api import OfferedBatch
-from mesh.core.currency import Currency
-from mesh.views.monitoring.money_at_risk import sum_money_at_risk
-from mesh.views.night.money import EventMoney
-from mesh.views.night.report import ScopeKind
-from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
-from mesh.views.night.shifts import stored_shifts
-from mesh.views.night.wording import Wording
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
+from mesh.payments.views.night.money import EventMoney
+from mesh.payments.views.night.report import ScopeKind
+from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope
+from mesh.payments.views.night.shifts import stored_shifts
+from mesh.payments.views.night.wording import Wording
 from tests.support.histories.ledger import Evening as LedgerEvening
 from tests.support.histories.night import Evening, split_at_random
 from tests.support.night.logs import HeldLogs, acknowledgements

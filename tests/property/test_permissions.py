@@ -11,8 +11,8 @@ from click.testing import CliRunner
 
 from mesh.commands.report import report as report_command
 from mesh.core.kinds import Lane
-from mesh.entries.giveaway import GiveawayReason
-from mesh.shell.service.night import read_night
+from mesh.payments.entries.giveaway import GiveawayReason
+from mesh.payments.service.night import read_night
 from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
 from mesh.testing.shell.determinism import run_deterministically
 from reader.chips.image import blank_image

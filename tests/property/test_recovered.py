@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import EntryBatch, parse_genesis, validate_batch
 from mesh.core.kinds import Operation, Role
-from mesh.views.membership.devices import DevicesView
-from mesh.views.monitoring.lost_devices import RecoveryView
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.views.membership.devices import DevicesView
+from mesh.payments.views.monitoring.lost_devices import RecoveryView
+from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import LogWriter, Venue, Wristband
 
 VENUE: Final = Venue("Recovered")

@@ -10,12 +10,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Kind, Role
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.tap_body import AbortBody, TapBody
-from mesh.entries.wristband_record import RECORD_BYTES
-from mesh.views.wristbands.reissues import record_after_reissue
-from mesh.views.wristbands.standing import WristbandStatus
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.tap_body import AbortBody, TapBody
+from mesh.payments.entries.wristband_record import RECORD_BYTES
+from mesh.payments.views.wristbands.reissues import record_after_reissue
+from mesh.payments.views.wristbands.standing import WristbandStatus
+from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.wristbands import (
     BARS,

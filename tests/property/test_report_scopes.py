@@ -10,10 +10,10 @@ from click.testing import CliRunner
 from gateway.settlement_api import OfferedBatch
 from mesh.cli import main
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.night import CloseBody
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.till import TillAction
-from mesh.views.register.day import business_days
+from mesh.payments.entries.night import CloseBody
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.till import TillAction
+from mesh.payments.views.register.day import business_days
 from tests.support.factory import LogWriter, Venue
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.night.event import head

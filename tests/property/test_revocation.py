@@ -25,8 +25,8 @@ from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.trust import TrustView
-from mesh.views.wristbands.view import WristbandsView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.histories.revocations import CONTROL, Revocation, revocations, statement
 from tests.support.histories.wristbands import (

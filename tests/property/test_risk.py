@@ -6,15 +6,15 @@ from gateway.office.text.cases import list_lines, show_lines
 from gateway.office.text.cases_json import cases_document
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.top_up_credit import TopUpCredit
-from mesh.views.night.cases import cases_section
-from mesh.views.night.report import EventTotals
-from mesh.views.night.wording import Wording
-from mesh.views.wristbands.cases import find_cases
-from mesh.views.wristbands.risk import Risk
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.top_up_credit import TopUpCredit
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.night.cases import cases_section
+from mesh.payments.views.night.report import EventTotals
+from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.wristbands.cases import find_cases
+from mesh.payments.views.wristbands.risk import Risk
 from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband, uploads
 from tests.support.histories.decisions import Dispute

@@ -12,8 +12,8 @@ import pytest
 
 from gateway.settlement.accounting.stock import ShopOrderRequest, ShopOrderState
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from mesh.entries.stock import Delivery
-from mesh.views.lists.stock import stock_levels_at
+from mesh.payments.entries.stock import Delivery
+from mesh.payments.views.lists.stock import stock_levels_at
 from tests.support.histories.stock import NAMES, Evening
 from tests.support.register.stock import offered
 

@@ -11,15 +11,15 @@ from gateway.settlement.accounting.takings import compute_takings
 from gateway.settlement.reports.takings_index import TakingsIndex
 from gateway.settlement.reports.takings_report import start_of_hour
 from mesh.core.kinds import Kind
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Tender
-from mesh.entries.till import TillAction
-from mesh.views.lists.stock import stock_levels_at
-from mesh.views.night.nights import find_nights
-from mesh.views.night.report import ScopeKind
-from mesh.views.night.scope import WHOLE_EVENT, NightIndex, Scope
-from mesh.views.night.shifts import stored_shifts
-from mesh.views.night.wristbands import TapReader, examine_wristbands
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Tender
+from mesh.payments.entries.till import TillAction
+from mesh.payments.views.lists.stock import stock_levels_at
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.report import ScopeKind
+from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope
+from mesh.payments.views.night.shifts import stored_shifts
+from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from tests.support.factory import Venue, Wristband
 from tests.support.histories.night import Evening, split_at_random
 from tests.support.night.logs import HeldLogs

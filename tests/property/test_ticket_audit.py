@@ -10,8 +10,8 @@ import pytest
 from gateway.settlement.reports.report import ledger_report
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.rules import RULES_TICKETS
-from mesh.entries.ticket import TicketList
+from mesh.payments.entries.rules import RULES_TICKETS
+from mesh.payments.entries.ticket import TicketList
 from mesh.testing.people.tickets.festival import TicketFestival
 from mesh.testing.people.tickets.search import draw_history, play
 from mesh.testing.people.venue import Venue

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.entries.tap_body import AbortBody, TapBody
-from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
-from mesh.views.settlement.acknowledgements import AcknowledgementsView
+from mesh.payments.entries.tap_body import AbortBody, TapBody
+from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
 from tests.support.factory import LogWriter, Venue
 
 VENUE: Final = Venue()

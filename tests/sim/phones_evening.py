@@ -18,11 +18,11 @@ import click
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Role
-from mesh.entries.tap_body import decode_tap
 from mesh.office.planning import contacts
 from mesh.office.planning.clone import CloneSample
 from mesh.office.planning.figures import Quantiles, draw_samples
 from mesh.office.planning.plan import CourierRoute, PlannedZone, SpendingModel, ThiefModel, VenuePlan, format_length
+from mesh.payments.entries.tap_body import decode_tap
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Scenario

@@ -26,6 +26,7 @@ from mesh.limits import (
     OUTBOX_BYTES_MAX,
     WANTS_IN_FLIGHT_PER_LINK_MAX,
 )
+from mesh.payments.views.device_views import DeviceViews
 from mesh.replication.frontier import Branch, Segment
 from mesh.testing.invariants.checks import CHECKERS, Invariant, check_invariants
 from mesh.testing.run import play
@@ -36,7 +37,6 @@ from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import wristband_id_of
 from mesh.testing.virtual.store import MemoryStore
-from mesh.views.device_views import DeviceViews
 from tests.support.processes.programs import run
 
 SEEDS: Final = range(1, 30)

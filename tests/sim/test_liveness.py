@@ -8,6 +8,8 @@ import pytest
 
 from gateway.settlement.accounting.ledger_reports import LedgerReports
 from mesh.core.kinds import Role
+from mesh.payments.views.config.document import VenueConfigView
+from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.command.shrink import shrink
 from mesh.testing.invariants.checks import Invariant
@@ -17,8 +19,6 @@ from mesh.testing.sweep import replay_command
 from mesh.testing.venue_sim.office import SimOffice
 from mesh.testing.venue_sim.phones import SimChunkServer
 from mesh.testing.virtual.coroutines import run_coroutine, sleep
-from mesh.views.config.document import VenueConfigView
-from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from tests.support.tiers import SEEDS_IN_CI, seed_sweep
 from tools.simulated_mutants import recorded_seeds
 

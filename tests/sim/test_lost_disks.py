@@ -10,17 +10,17 @@ import pytest
 
 from mesh.core.chain import EntryBatch, parse_genesis, split_batch, validate_batch
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.tap_body import TapBody, decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
+from mesh.payments.entries.tap_body import TapBody, decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
+from mesh.payments.views.membership.devices import DevicesView
+from mesh.payments.views.monitoring.lost_devices import RecoveryView
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.invariants.checks import running_devices
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault, Scenario
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
-from mesh.views.membership.devices import DevicesView
-from mesh.views.monitoring.lost_devices import RecoveryView
-from mesh.views.wristbands.view import WristbandsView
 
 SEEDS: Final = range(1, 13)
 LOST: Final = 3

@@ -2,13 +2,13 @@
 
 import pytest
 
+from mesh.payments.views.night.completeness import DeviceProgress
+from mesh.payments.views.night.report import DeviceState
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.invariants import nights
 from mesh.testing.invariants.checks import Invariant
 from mesh.testing.run import play
 from mesh.testing.sweep import replay_command
-from mesh.views.night.completeness import DeviceProgress
-from mesh.views.night.report import DeviceState
 from tests.support.tiers import seed_sweep
 
 SCENARIO = find_scenario("three-nights")

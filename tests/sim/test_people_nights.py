@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from mesh.payments.views.night.remedies import Remedies
 from mesh.testing.people.nights import bars
 from mesh.testing.people.nights.event import Step
 from mesh.testing.people.nights.search import History, draw_history, run_history, shrink
 from mesh.testing.people.nights.truth import NightAssertion
-from mesh.views.night.remedies import Remedies
 from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 

@@ -27,7 +27,7 @@ def test_many_seeds(seed):
 @pytest.mark.full
 @pytest.mark.parametrize("after_calls", range(7))
 def test_a_crash_at_each_step_of_an_export_is_made_up_for_by_a_restored_office(after_calls, monkeypatch):
-    monkeypatch.setattr("mesh.entries.bank_payout.RELEASED_PER_ENTRY_MAX", 1)
+    monkeypatch.setattr("mesh.payments.entries.bank_payout.RELEASED_PER_ENTRY_MAX", 1)
     crash = PayoutStep("export", interruption="crash", after_calls=after_calls)
     claims = PayoutStep("claim", 0, choice=1), PayoutStep("claim", 1)
     steps = *claims, PayoutStep("sign"), crash, PayoutStep("returned"), PayoutStep("restore"), PayoutStep("export")

@@ -24,9 +24,10 @@ from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, sign_entr
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.log_flags import LogFlag, flagged_nonce
 from mesh.core.signing import Domain
-from mesh.entries.packed_record import mac
-from mesh.entries.tap_body import AbortBody, TapBody
-from mesh.entries.wristband_record import (
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
+from mesh.payments.entries.packed_record import mac
+from mesh.payments.entries.tap_body import AbortBody, TapBody
+from mesh.payments.entries.wristband_record import (
     NO_PARENT,
     PACKED_VERSION,
     RECORD_BYTES,
@@ -37,7 +38,6 @@ from mesh.entries.wristband_record import (
     reader_field,
     record_hash,
 )
-from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.testing.virtual import authority as issued
 from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
 

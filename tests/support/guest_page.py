@@ -11,21 +11,28 @@ import trio
 from gateway.guest_page.server import GuestServer, open_site
 from gateway.guest_page.settings import Organiser, make_settings
 from gateway.settlement_api import BatchStatus, OfferedBatch
-from mesh.core.access_code import access_code
 from mesh.core.chain import KnownHead, encode_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.bank_payout import BankPayout, PayoutMethod, PayoutRef, PayoutRelease, PayoutReversal, ReversalReason
-from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.night import CloseBody
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
 from mesh.office.payouts.guest_page import claim_key
 from mesh.office.state import load_office
 from mesh.office.venue import create_venue
+from mesh.payments.entries.bank_payout import (
+    BankPayout,
+    PayoutMethod,
+    PayoutRef,
+    PayoutRelease,
+    PayoutReversal,
+    ReversalReason,
+)
+from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.entries.night import CloseBody
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
+from mesh.payments.formats.access_code import access_code
+from mesh.payments.views.config.automerge_document import ConfigFields
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from mesh.views.config.automerge_document import ConfigFields
-from mesh.views.wristbands.number import wristband_number
 from mesh.web.http import Request
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter, Venue, Wristband

@@ -2,8 +2,8 @@
 
 from mesh.core.kinds import Role
 from mesh.office.key_rollout import read_key_status
-from mesh.shell.devices.device import open_device
-from mesh.shell.devices.rules_version import announce_rules_version
+from mesh.payments.running.device import open_device
+from mesh.payments.running.rules_version import announce_rules_version
 from tests.support.couriers.site import Office, Phone
 
 

@@ -15,14 +15,9 @@ from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 
 HOST = "127.0.0.1"
-_PAYMENT_FORMATS = """
-    acknowledgement acknowledgement_batch approval cash_rounding csv_export currencies currency fiscal_mark
-    offline_limits online_check settlement_signature siret succession
-"""
 PAYMENT_MODULES = (
-    *"reader gateway mesh.courier.payments automerge ddsketch babel nfc".split(),
-    *(f"mesh.{name}" for name in "entries views dashboard office formatting spreadsheets commands".split()),
-    *(f"mesh.core.{name}" for name in _PAYMENT_FORMATS.split()),
+    *"reader gateway automerge ddsketch babel nfc".split(),
+    *(f"mesh.{name}" for name in "payments office dashboard commands".split()),
 )
 
 

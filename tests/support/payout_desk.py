@@ -8,9 +8,9 @@ from gateway.settlement_api import OfferedBatch
 from mesh.cli import main
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.shell.service.night import open_holdings
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
 from tests.support.guest_page import IBAN
 from tests.support.processes.programs import unwrap

@@ -1,6 +1,7 @@
 """Workbooks that LibreOffice Calc saved, and a way to alter them.
 
-After editing a source in `tests/unit/mesh/spreadsheets/workbooks/`, run `soffice --headless --convert-to xlsx *.fods`
+After editing a source in `tests/unit/mesh/office/spreadsheets/workbooks/`, run
+`soffice --headless --convert-to xlsx *.fods`
 there, and the same for `ods`.
 """
 
@@ -11,7 +12,7 @@ from xml.sax.saxutils import quoteattr
 
 from tests.support.paths import TREE
 
-DIRECTORY = TREE / "tests/unit/mesh/spreadsheets/workbooks"
+DIRECTORY = TREE / "tests/unit/mesh/office/spreadsheets/workbooks"
 
 
 def workbook(name):

@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from mesh.core.access_code import parse_credentials
 from mesh.office.manager import as_manager
 from mesh.office.sign_off import end_event
+from mesh.payments.formats.access_code import parse_credentials
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.browser.touch_screen import Fingers

@@ -12,8 +12,8 @@ import pytest
 from click.testing import CliRunner
 
 from mesh.commands.courier import courier
-from mesh.courier.payments.poster import BadAccessPointConfig, render_poster
-from mesh.shell.service.program import ACCESS_POINT
+from mesh.payments.courier.poster import BadAccessPointConfig, render_poster
+from mesh.payments.service.program import ACCESS_POINT
 from tests.support.deadline import DEADLINE_S
 from tests.support.network.lan import INTERFACE, Host, Lan
 from tests.support.paths import TREE

@@ -14,9 +14,9 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.errors import PeerError
 from mesh.limits import ACK_BATCH_BURST_MAX, ACK_BATCH_INTERVAL_S, ACK_BATCH_LOGS_MAX
+from mesh.payments.running.device import open_device
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Segment
-from mesh.shell.devices.device import open_device
 from tests.support.factory import LogWriter, Venue
 from tests.support.settlement.uplink import Site
 

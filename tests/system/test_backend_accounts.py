@@ -3,8 +3,8 @@
 import pytest
 
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from tests.support.backends.example_receiver import BAR, Bar, shop
 from tests.support.backends.gateway import gateway, secret_of
 from tests.support.processes.nodes import own_venue

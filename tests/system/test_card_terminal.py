@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 import trio
 
-from mesh.core.currency import currency_of
+from mesh.payments.formats.currency import currency_of
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards import terminal as card_terminal
 from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse

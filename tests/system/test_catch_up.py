@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from mesh.core.kinds import Lane
+from mesh.payments.running.device import open_device
 from mesh.replication.backlog import FAR_BEHIND_ENTRIES
-from mesh.shell.devices.device import open_device
 from mesh.shell.storage.own_logs import LogWriter
 from tests.support.processes.commands import DOCTOR, STATUS, VENUE
 from tests.support.processes.deployment import (

@@ -11,12 +11,12 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.payments.doctor.checks import ExaminedDevice, Severity
+from mesh.payments.doctor.network import check_network
+from mesh.payments.running.device import open_device
 from mesh.replication import link_policy
 from mesh.replication.messages import Bye
 from mesh.replication.overlay import NEWER_LINK
-from mesh.shell.devices.device import open_device
-from mesh.shell.doctor.checks import ExaminedDevice, Severity
-from mesh.shell.doctor.network import check_network
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.duplicate_identity import DUPLICATE_WARNING_S, DuplicateDetector
 from mesh.shell.net.link import Link

@@ -20,14 +20,14 @@ from standardwebhooks import Webhook, WebhookVerificationError
 
 from gateway.backends.secret import SECRET_FILE, format_secret
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.bank_payout import BankPayout, PayoutMethod
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.rules import RULES_LATEST
-from mesh.entries.sale import DiscountReason, LineKind, OrderLine, Tender
-from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.limits import SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
+from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.sale import DiscountReason, LineKind, OrderLine, Tender
+from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.web.connection_limit import ConnectionLimit
 from tests.support.backends.example_receiver import shop
 from tests.support.backends.gateway import gateway, secret_of

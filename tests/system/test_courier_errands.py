@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from mesh.shell.service.program import ACCESS_POINT
+from mesh.payments.service.program import ACCESS_POINT
 from tests.support.couriers.phones import LEDGER, TO_A_GATEWAY, phone, present, until_headline
 from tests.support.network.lan import INTERFACE
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from mesh.cli import main
-from mesh.core.csv_export import NameCell, NumberCell, encode_csv
+from mesh.payments.formats.csv_export import NameCell, NumberCell, encode_csv
 from tests.property.evening.outcome import tapmesh
 from tests.support.deadline import DEADLINE_S
 from tests.support.processes.event import unpack_event

@@ -4,7 +4,7 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.limits import BATCH_BYTES_MAX, UNTRUSTED_BYTES_PER_LOG_MAX
-from mesh.shell.storage.read_only import find_log, inspect_directory
+from mesh.payments.storage.read_only import find_log, inspect_directory
 from tests.support.devices.replicas import OFFLINE, office_with, store_logs
 from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband

@@ -18,13 +18,13 @@ import pytest
 import trio
 
 from mesh.core.kinds import Role
-from mesh.shell.devices.device import open_device
-from mesh.shell.doctor import network
-from mesh.shell.doctor.checks import ExaminedDevice, Severity
-from mesh.shell.doctor.device import BEHIND_S_MAX, check_clock, check_disk, measure_fsync
-from mesh.shell.doctor.network import NetworkSurvey
+from mesh.payments.doctor import network
+from mesh.payments.doctor.checks import ExaminedDevice, Severity
+from mesh.payments.doctor.device import BEHIND_S_MAX, check_clock, check_disk, measure_fsync
+from mesh.payments.doctor.network import NetworkSurvey
+from mesh.payments.running.device import open_device
+from mesh.payments.service.program import RELEASE_YEAR
 from mesh.shell.net.interfaces import OwnAddress
-from mesh.shell.service.program import RELEASE_YEAR
 from tests.support.devices.joining import LOOPBACK, make_event, open_for_joining
 from tests.support.network.proxy import environment
 from tests.support.processes.commands import DOCTOR
@@ -63,7 +63,7 @@ def _emulated() -> tuple[str, str]:
 
 @pytest.mark.parametrize(("fsync_ms", "severity"), [(10, Severity.GOOD), (40, Severity.REMARK), (80, Severity.BAD)])
 def test_disk_is_judged_by_its_median_fsync(fsync_ms, severity, tmp_path, monkeypatch):
-    monkeypatch.setattr("mesh.shell.doctor.device.measure_fsync", lambda directory: [1, fsync_ms, 500])
+    monkeypatch.setattr("mesh.payments.doctor.device.measure_fsync", lambda directory: [1, fsync_ms, 500])
     assert check_disk(SimpleNamespace(directory=tmp_path))[-1].severity is severity
 
 

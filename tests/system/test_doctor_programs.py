@@ -18,13 +18,13 @@ from gateway.fiscal.outbox import open_outbox
 from gateway.fiscal.setup import key_path
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
-from mesh.shell.devices.device import open_device
-from mesh.shell.doctor import device as device_checks
-from mesh.shell.doctor.checks import ExaminedDevice
-from mesh.shell.doctor.permissions import check_permissions
+from mesh.payments.doctor import device as device_checks
+from mesh.payments.doctor.checks import ExaminedDevice
+from mesh.payments.doctor.permissions import check_permissions
+from mesh.payments.running.device import open_device
+from mesh.payments.service.preflight import load_preflight
+from mesh.payments.service.settings import SETTING_SPECS
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.service.preflight import load_preflight
-from mesh.shell.service.settings import SETTING_SPECS
 from tests.support.night.closing import tapmesh
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.programs import Program, free_tcp_ports

@@ -11,10 +11,10 @@ import pytest
 
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.opening import locate_ledger
-from mesh.core.fiscal_mark import FiscalMark, FiscalState
 from mesh.core.kinds import Kind, Lane
 from mesh.demo.shifted_clock import set_clock_offset
-from mesh.entries.sale import decode_sale
+from mesh.payments.entries.sale import decode_sale
+from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState
 from mesh.shell.identity.keys import load_identity
 from tests.support.processes.commands import COURIER, GATEWAY, SETTLEMENT, STATUS, VENUE
 from tests.support.processes.deployment import LOCAL_OPTIONS, create_office, enrol, peer_option, use_database

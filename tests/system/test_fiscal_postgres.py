@@ -16,8 +16,8 @@ from gateway.fiscal.cli import fiscal
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
-from mesh.core.fiscal_mark import verify_mark
 from mesh.core.kinds import Lane, Role
+from mesh.payments.formats.fiscal_mark import verify_mark
 from mesh.shell.identity.keys import load_identity
 from tests.support.factory import LogWriter
 from tests.support.fiscal.processes import World

@@ -17,10 +17,10 @@ from typing import Any, Final
 import pytest
 import trio
 
-from mesh.core.wristband_id import card_id
-from mesh.entries.packed_record import PACKED_SLOT_BYTES, mac, pack
-from mesh.entries.wristband_record import WristbandRecord
-from mesh.shell.devices.device import open_device
+from mesh.payments.entries.packed_record import PACKED_SLOT_BYTES, mac, pack
+from mesh.payments.entries.wristband_record import WristbandRecord
+from mesh.payments.formats.wristband_id import card_id
+from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context
 from reader.chips.image import load_image, save_image

@@ -9,9 +9,9 @@ from http.client import HTTPSConnection
 import pytest
 
 from gateway.guest_page.attempts import FAILURES_IN_A_BURST
-from mesh.core.access_code import access_link
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, claim_key
+from mesh.payments.formats.access_code import access_link
 from tests.support.backends.webhook import write_certificate
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.forms import Visitor

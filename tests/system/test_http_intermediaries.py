@@ -16,8 +16,8 @@ from gateway.fiscal.client import HttpsTransport, parse_api_address
 from gateway.upstreams.addresses import parse_upstreams
 from gateway.upstreams.settlement import NotSettlementService, SettlementClient, UpstreamUnavailable, parse_upstream
 from mesh.limits import SHOP_CONNECTIONS_MAX
+from mesh.payments.service.status_socket import connect_status
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.service.status_socket import connect_status
 from mesh.web.http import Request, Response
 from mesh.web.server import serve_client
 from tests.support.backends.example_receiver import reserved_port

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.core.join import JoinRefused
-from mesh.core.join_code import parse_code
 from mesh.errors import PeerError
 from mesh.office.devices import retire
-from mesh.shell.devices.device import open_device
+from mesh.payments.formats.join import JoinRefused
+from mesh.payments.formats.join_code import parse_code
+from mesh.payments.join.client import DeviceMismatch, NoOffice
+from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.join.client import DeviceMismatch, NoOffice
 from mesh.shell.net.network import Endpoint
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.shell.system.lock import lock_directory

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from mesh.core.wristband_id import KEYED_SERIAL
+from mesh.payments.formats.wristband_id import KEYED_SERIAL
 from reader.chips.image import load_image
 from reader.chips.profile import ChipLost
 from reader.chips.radio import open_radio

@@ -7,8 +7,8 @@ from contextlib import ExitStack, closing
 import pytest
 
 from gateway.forwarding import office_uplink
+from mesh.payments.service.status_socket import connect_status
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.status_socket import connect_status
 from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
 from tests.support.office import OfficeBrowser, running_office

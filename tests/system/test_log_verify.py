@@ -12,7 +12,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import BATCH_ENTRIES_MAX
-from mesh.shell.service.status_socket import SOCKET_FILE
+from mesh.payments.service.status_socket import SOCKET_FILE
 from mesh.shell.storage.store import BatchStore, Durability
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.processes.commands import LOG

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from mesh.entries.tap_body import TapBody
+from mesh.payments.entries.tap_body import TapBody
 from mesh.shell.identity.keys import load_identity
 from tests.support.devices.office import write_office
 from tests.support.factory import LogWriter, Wristband

@@ -13,10 +13,10 @@ from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Role
 from mesh.limits import TIME_MS_MAX
-from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.notices import PeerInSync
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.running.notices import PeerInSync
+from mesh.payments.service.program import RELEASE_YEAR, clock_warning
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.service.program import RELEASE_YEAR, clock_warning
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter, Wristband

@@ -11,8 +11,8 @@ import trio
 
 from mesh.office.tickets.books import read_books
 from mesh.office.tickets.orders import ShopOrders
-from mesh.shell.service.night import open_holdings
-from mesh.views.wristbands.number import find_wristband
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.wristbands.number import find_wristband
 from tests.support import ticket_shop
 from tests.support.couriers.site import Phone, Place
 from tests.support.night.commands import night

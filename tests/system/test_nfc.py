@@ -16,7 +16,7 @@ import nfc.clf.udp
 import pytest
 from nfc.clf import RemoteTarget
 
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.chips.image import load_image
 from reader.chips.loopback import LoopbackReader
 from reader.chips.profile import ChipLost, ChipProfile, DetectedChip, NoReaderDevice, SealKind

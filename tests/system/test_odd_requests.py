@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
+from mesh.payments.join.stream import device_context
+from mesh.payments.service.status_socket import SOCKET_FILE, connect_status
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.join.stream import device_context
 from mesh.shell.net.tls import client_context
-from mesh.shell.service.status_socket import SOCKET_FILE, connect_status
 from tests.support.deadline import DEADLINE_S
 from tests.support.network.malformed_requests import NINE_FIELDS, Connect, odd_requests, send_raw
 from tests.support.processes.commands import READER, VENUE

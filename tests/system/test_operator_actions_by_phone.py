@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from mesh.shell.service.program import ACCESS_POINT
+from mesh.payments.service.program import ACCESS_POINT
 from tests.support.couriers.phones import LEDGER, open_bar, phone, present, until_headline
 from tests.support.network.lan import INTERFACE
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH

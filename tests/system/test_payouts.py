@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from mesh.bench.festival.payouts import measure_payouts
-from mesh.shell.service.night import open_holdings
+from mesh.payments.service.night import open_holdings
 from tests.support.night.commands import night
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import (

@@ -15,7 +15,7 @@ from typing import Final
 
 import pytest
 
-from mesh.shell.service.program import ACCESS_POINT
+from mesh.payments.service.program import ACCESS_POINT
 from tests.support.backends.example_receiver import Shop, shop
 from tests.support.couriers.phones import (
     PLACES,

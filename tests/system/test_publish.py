@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.shell.devices.device import open_device
+from mesh.payments.running.device import open_device
 from tests.support.devices.joining import LOOPBACK
 from tests.support.processes.commands import TAPMESH, VENUE
 from tests.support.processes.deployment import create_office, enrol

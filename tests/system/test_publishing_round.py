@@ -7,11 +7,11 @@ from mesh.core.kinds import Role
 from mesh.limits import TRACKED_REPLICAS_MAX
 from mesh.office.publishing import PublishingRound
 from mesh.office.venue import accept_response, create_venue, edit_document, enrol
+from mesh.payments.running.device import open_device
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
 from mesh.replication.frontier import Frontier
-from mesh.shell.devices.device import open_device
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from tests.support.processes.deployment import HOST
 
 

@@ -26,9 +26,9 @@ from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, SAMPLE_COUNTS, Devic
 from mesh.bench.festival.run import prepare_festival
 from mesh.bench.festival.startup import ensure_checkpoint
 from mesh.bench.festival.stores import append_tail
+from mesh.payments.service.program import ACCESS_POINT
+from mesh.payments.views.wristbands.evidence import verify_proof
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.service.program import ACCESS_POINT
-from mesh.views.wristbands.evidence import verify_proof
 from tests.support.couriers.phones import LEDGER, Phone, present, until_headline
 from tests.support.network.lan import INTERFACE, lan
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.processes import document_replica
 from tests.support.processes.programs import Program
 from tests.support.releases import EARLY_RELEASES, unpack

@@ -6,9 +6,9 @@ import pytest
 import trio
 
 from mesh.core.kinds import Role
-from mesh.shell.devices.device import open_device
-from mesh.shell.doctor.checks import ExaminedDevice, Severity
-from mesh.shell.doctor.network import check_network
+from mesh.payments.doctor.checks import ExaminedDevice, Severity
+from mesh.payments.doctor.network import check_network
+from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.inbound import DEFAULT_PORTS
 from mesh.shell.net.peer_cache import PeerCache

@@ -9,9 +9,9 @@ from gateway.forwarding.epochs import OVERDUE_S
 from gateway.settlement_api import SuccessionRefused, SuccessionRequest
 from gateway.upstreams.settlement import SettlementClient
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.succession import sign_succession
 from mesh.limits import STORE_EPOCHS_MAX
-from mesh.shell.devices.device import open_device
+from mesh.payments.formats.succession import sign_succession
+from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity
 from tests.support.factory import Venue
 from tests.support.settlement.uplink import Site

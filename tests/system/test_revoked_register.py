@@ -5,7 +5,7 @@ import json
 import pytest
 
 from mesh.core.kinds import Kind
-from mesh.shell.storage.read_only import inspect_directory
+from mesh.payments.storage.read_only import inspect_directory
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import DEVICE, DOCTOR, TAPMESH, VENUE

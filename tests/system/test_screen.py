@@ -18,9 +18,9 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind
-from mesh.entries.sale import decode_sale
-from mesh.entries.tap_body import decode_tap
-from mesh.shell.storage.read_only import inspect_directory
+from mesh.payments.entries.sale import decode_sale
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.storage.read_only import inspect_directory
 from reader.display.translation import toml_template
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers

@@ -16,7 +16,7 @@ import pytest
 from mesh.cli import main
 from mesh.commands.help import EXAMPLES
 from mesh.core.kinds import Role
-from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
+from mesh.payments.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.processes.launchers import install_command

@@ -23,11 +23,11 @@ from gateway.upstreams.settlement import (
     UpstreamUnavailable,
     parse_upstream,
 )
-from mesh.core.acknowledgement import decode_acknowledgement, verify_acknowledgement
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.rules import RULES_LATEST
 from mesh.limits import SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX, UPSTREAM_BATCH_BYTES_MAX
-from mesh.shell.devices.device import open_device
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formats.acknowledgement import decode_acknowledgement, verify_acknowledgement
+from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import HandshakeRefused, client_context, server_context
 from mesh.web.http import Response

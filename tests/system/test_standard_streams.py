@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from mesh.shell.service.status_socket import NotRunning, connect_status
+from mesh.payments.service.status_socket import NotRunning, connect_status
 from mesh.shell.system.standard_input import take_fifo_backlog
 from tests.support.deadline import DEADLINE_S
 from tests.support.processes.commands import TAPMESH, WRISTBAND

@@ -4,7 +4,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from mesh.shell.service.night import read_night
+from mesh.payments.service.night import read_night
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STAFF

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind
-from mesh.shell.service.night import open_holdings
+from mesh.payments.service.night import open_holdings
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.browser.scanner import scan

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.display.panel_parts import Choice
 from reader.display.panels import transient_panel
 from tests.support.browser.chromium import Chromium

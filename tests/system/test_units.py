@@ -11,7 +11,7 @@ import click
 import pytest
 
 from mesh.cli import main
-from mesh.shell.system.clock import CLOCK_SOCKET
+from mesh.payments.running.clock import CLOCK_SOCKET
 from reader.screen.page_server import LAUNCH_FILE
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE

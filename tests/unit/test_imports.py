@@ -1,6 +1,8 @@
 """Import rules: layers, purity of the core, and no cycles. A name in a rule covers its submodules too.
 
-core <- {replication, entries} <- views <- ports <- device <- shell <- {courier, reader, gateway}
+The parts: the mesh <- payments <- the office.
+The mesh: core <- replication <- ports <- device <- shell <- web <- courier <- node.
+Payments: formats <- entries <- views <- device <- the folders with I/O <- {reader, gateway}.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from typing import Final
 
 import pytest
 
+from mesh._aliases import current_path
 from mesh._released_names import MOVED_MODULES
 from tests.support.library import PAYMENT_MODULES
 
@@ -24,6 +27,10 @@ PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
 FOUNDATION: Final = ("mesh.advice", "mesh.errors", "mesh.limits", "mesh.messages", "mesh.redaction", "mesh.remedies")
 CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
+FRONT_ENDS: Final = ("mesh.bench", "mesh.cli", "mesh.commands", "mesh.dashboard", "mesh.demo", "mesh.testing")
+NOT_MESH: Final = ("mesh.payments", "mesh.office", *FRONT_ENDS)
+"""Everything else under `mesh` is the mesh, so a new folder starts with its rules."""
+PAYMENT_RULES: Final = tuple(f"mesh.payments.{name}" for name in ("formats", "entries", "views"))
 PURE: Final = tuple(
     """
     gateway.backends.delivery gateway.backends.event gateway.backends.postgres_tables gateway.backends.sale_event
@@ -35,25 +42,25 @@ PURE: Final = tuple(
     gateway.fiscal_trial.replay gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources
     gateway.fiscal_trial.rules gateway.fiscal_trial.settings gateway.fiscal_trial.state gateway.fiscal_trial.tokens
     gateway.fiscal_trial.vat gateway.fiscal_trial.wire gateway.forward gateway.forwarding.statements
-    gateway.settlement.accounting mesh.core mesh.device mesh.entries mesh.errors mesh.limits mesh.messages
-    mesh.office.cutoff mesh.office.payouts.bank_files mesh.office.payouts.claim mesh.office.payouts.claim_import
-    mesh.office.payouts.code_list mesh.office.payouts.code_strength
-    mesh.office.payouts.contacts mesh.office.payouts.first_terms
-    mesh.office.payouts.holder_columns mesh.office.payouts.page_holds mesh.office.payouts.payer
-    mesh.office.payouts.return_list mesh.office.payouts.run_limits
-    mesh.office.payouts.commitments mesh.office.payouts.payee mesh.office.payouts.planning mesh.office.payouts.procedure
-    mesh.office.payouts.release mesh.office.payouts.runs mesh.office.payouts.selection mesh.office.payouts.sepa_text
+    gateway.settlement.accounting mesh.core mesh.device mesh.errors mesh.limits mesh.messages mesh.office.cutoff
+    mesh.office.payouts.bank_files mesh.office.payouts.claim mesh.office.payouts.claim_import
+    mesh.office.payouts.code_list mesh.office.payouts.code_strength mesh.office.payouts.commitments
+    mesh.office.payouts.contacts mesh.office.payouts.first_terms mesh.office.payouts.holder_columns
+    mesh.office.payouts.page_holds mesh.office.payouts.payee mesh.office.payouts.payer mesh.office.payouts.planning
+    mesh.office.payouts.procedure mesh.office.payouts.release mesh.office.payouts.return_list
+    mesh.office.payouts.run_limits mesh.office.payouts.runs mesh.office.payouts.selection mesh.office.payouts.sepa_text
     mesh.office.planning.analysis mesh.office.planning.changes mesh.office.planning.clone mesh.office.planning.exposure
-    mesh.office.planning.figures mesh.office.planning.plan mesh.office.planning.stolen mesh.office.traders.accounts
-    mesh.office.traders.bar_nights mesh.office.traders.book mesh.office.traders.drafts mesh.office.traders.figures
-    mesh.office.traders.statement mesh.redaction mesh.replication mesh.spreadsheets mesh.views
-    reader.bank_cards.caisse_ap reader.board.pi_uart reader.board.plan reader.card reader.chips.ntag424_layout
-    reader.chips.ntag424_native reader.chips.secure_messaging reader.display.lines reader.display.panels
-    reader.orders.operations reader.payments reader.register.escpos reader.register.receipt reader.register.unsent_age
-    reader.screen.page_protocol reader.tap.checkout reader.tap.machine reader.tap.payment_flow reader.tap.phases
-    reader.tap.staff_actions reader.tap.state reader.tap.venue_views reader.wristbands.authorisation
-    reader.wristbands.decline_text reader.wristbands.offline_limits reader.wristbands.online_checks
-    reader.wristbands.order_checks reader.wristbands.refusal reader.wristbands.torn_tap
+    mesh.office.planning.figures mesh.office.planning.plan mesh.office.planning.stolen mesh.office.spreadsheets
+    mesh.office.traders.accounts mesh.office.traders.bar_nights mesh.office.traders.book mesh.office.traders.drafts
+    mesh.office.traders.figures mesh.office.traders.statement mesh.payments.device mesh.payments.entries
+    mesh.payments.formats mesh.payments.views mesh.redaction mesh.replication reader.bank_cards.caisse_ap
+    reader.board.pi_uart reader.board.plan reader.card reader.chips.ntag424_layout reader.chips.ntag424_native
+    reader.chips.secure_messaging reader.display.lines reader.display.panels reader.orders.operations reader.payments
+    reader.register.escpos reader.register.receipt reader.register.unsent_age reader.screen.page_protocol
+    reader.tap.checkout reader.tap.machine reader.tap.payment_flow reader.tap.phases reader.tap.staff_actions
+    reader.tap.state reader.tap.venue_views reader.wristbands.authorisation reader.wristbands.decline_text
+    reader.wristbands.offline_limits reader.wristbands.online_checks reader.wristbands.order_checks
+    reader.wristbands.refusal reader.wristbands.torn_tap
     """.split()
 )
 
@@ -89,6 +96,17 @@ class Row:
 
 ROWS: Final = (
     Row(
+        ("mesh",),
+        never=NOT_MESH,
+        except_for=(*NOT_MESH, "mesh.__main__"),
+        reason="the mesh replicates logs for any application, and knows none",
+    ),
+    Row(
+        ("mesh.payments",),
+        never=("mesh.office", *FRONT_ENDS),
+        reason="devices sell and settle without the office and its tools",
+    ),
+    Row(
         FOUNDATION,
         only=FOUNDATION,
         reason="errors and bounds are below everything",
@@ -104,37 +122,42 @@ ROWS: Final = (
         reason="replication does not interpret entries",
     ),
     Row(
-        ("mesh.spreadsheets",),
-        only=("mesh.spreadsheets", "mesh.core", *FOUNDATION, "python_calamine"),
+        ("mesh.payments.formats",),
+        only=("mesh.payments.formats", "mesh.core", *FOUNDATION, *CRYPTOGRAPHY),
+        reason="a format is read, tested and simulated alone",
+    ),
+    Row(
+        ("mesh.office.spreadsheets",),
+        only=("mesh.office.spreadsheets", "mesh.payments.formats", "mesh.core", *FOUNDATION, "python_calamine"),
         reason="parsing a list needs no device",
     ),
     Row(
-        ("mesh.views", "mesh.entries"),
-        only=(
-            "mesh.views",
-            "mesh.entries",
-            "mesh.replication",
-            "mesh.core",
-            *FOUNDATION,
-            *CRYPTOGRAPHY,
-            "automerge",
-            "ddsketch",
-        ),
+        ("mesh.payments.views", "mesh.payments.entries"),
+        only=(*PAYMENT_RULES, "mesh.replication", "mesh.core", *FOUNDATION, *CRYPTOGRAPHY, "automerge", "ddsketch"),
         reason="a view is a fold over entries, and what an entry means is said without a disk or a network",
     ),
     Row(
         ("mesh.ports",),
-        only=("mesh.core", "mesh.replication", "mesh.views", *FOUNDATION),
+        only=("mesh.core", "mesh.replication", *FOUNDATION),
         reason="a port speaks the core's language, not a library's",
     ),
     Row(
-        ("mesh.device",),
-        only=("mesh.device", "mesh.ports", "mesh.core", "mesh.replication", "mesh.views", "mesh.entries", *FOUNDATION),
+        ("mesh.device", "mesh.payments.device"),
+        only=(
+            "mesh.device",
+            "mesh.payments.device",
+            "mesh.ports",
+            "mesh.core",
+            "mesh.replication",
+            *PAYMENT_RULES,
+            *FOUNDATION,
+        ),
         reason="what a device does is decided once, and the shell, the simulator and the tests carry it out",
     ),
     Row(
-        ("mesh.shell",),
-        never=("mesh.courier", "mesh.testing", "mesh.office", "mesh.bench", "mesh.demo", "mesh.commands", "mesh.cli"),
+        ("mesh.shell", "mesh.payments"),
+        never=("mesh.courier", "mesh.payments.courier"),
+        except_for=("mesh.payments.courier",),
         reason="the shell carries effects out for any kind of node, and knows none",
     ),
     Row(
@@ -177,7 +200,7 @@ ROWS: Final = (
         reason="the mock shares only the field constraints with the fiscal client",
     ),
     Row(
-        ("reader", "gateway", "mesh.shell", "mesh.courier"),
+        ("reader", "gateway"),
         never=("mesh.testing", "mesh.office.planning", "mesh.demo", "mesh.bench"),
         except_for=("gateway.office",),
         reason="what sells runs without the simulator, the planner, the demo and the bench",
@@ -195,7 +218,7 @@ ROWS: Final = (
         reason="pages call the office's operations, never its commands",
     ),
     Row(
-        ("mesh.office", "mesh.formatting"),
+        ("mesh.office", "mesh.payments.formatting"),
         never=("click", "mesh.commands", "mesh.cli", "mesh.testing", "mesh.bench", "mesh.demo"),
         reason="the office's operations serve the commands and the pages alike",
     ),
@@ -333,7 +356,7 @@ def test_source_has_no_import_cycle_and_uses_no_alias():
         )
     ]
     assert find_cycle(imports) is None
-    assert [pair for pair in imports if pair[1] in MOVED_MODULES] == []
+    assert [(module, name) for module, name in imports if current_path(name) != name] == []
 
 
 def test_experiments_have_no_import_cycle():
@@ -346,15 +369,6 @@ def test_experiments_have_no_import_cycle():
     ]
     assert ("experiments.016_reckoning.run", "experiments.016_reckoning.history_audit") in imports
     assert find_cycle(imports) is None
-
-
-REPLICATION: Final = (
-    "mesh.node",
-    "mesh.replication",
-    "mesh.shell.devices.host",
-    "mesh.shell.net",
-    *(f"mesh.shell.storage.{name}" for name in ("checkpoint_file", "loading", "own_logs", "replica", "store")),
-)
 
 
 def reachable_from(roots):
@@ -372,13 +386,11 @@ def reachable_from(roots):
     return importers
 
 
-def test_node_network_stores_and_courier_import_no_payment_code():
-    courier = (f"mesh.courier.{path.stem}" for path in (TREE / "mesh/courier").glob("*.py"))
-    reachable = reachable_from((*REPLICATION, *courier))
+def test_library_reaches_no_payment_code_or_its_dependencies():
+    reachable = reachable_from(("mesh.node", "mesh.replication", "mesh.shell", "mesh.courier"))
     # Babel parses the courier page's translations, once a phone asks for them.
     importers = {name: by for name, by in reachable.items() if not covers("babel.messages", name) and name != "babel"}
     assert {module: importer for module, importer in importers.items() if covered(PAYMENT_MODULES, module)} == {}
-    assert all(any(covers(root, module) for module in SOURCES) for root in REPLICATION)
 
 
 @pytest.mark.full
@@ -390,12 +402,14 @@ def test_office_pages_reach_no_command_through_other_modules():
 
 @pytest.mark.full
 def test_payment_code_is_found_behind_other_modules():
-    assert "mesh.core.currency" in reachable_from(("mesh.office.manager",))
+    assert "mesh.payments.formats.currency" in reachable_from(("mesh.office.manager",))
 
 
 def test_cycle_between_packages_is_found_although_no_two_modules_import_each_other():
-    cycle = find_cycle([("mesh.entries.a", "mesh.views.b"), ("mesh.views.c", "mesh.entries.d")])
-    assert set(cycle) == {"mesh.entries", "mesh.views"}
+    cycle = find_cycle(
+        [("mesh.payments.entries.a", "mesh.payments.views.b"), ("mesh.payments.views.c", "mesh.payments.entries.d")]
+    )
+    assert set(cycle) == {"mesh.payments.entries", "mesh.payments.views"}
 
 
 def test_every_rule_names_modules_that_exist():
@@ -410,12 +424,16 @@ def test_every_package_is_looked_at() -> None:
     ("module", "source"),
     [
         ("mesh.limits", "import cbor2"),
-        ("mesh.core.entry", "from mesh.views import cards"),
+        ("mesh.shell.net.link", "from mesh.payments.formats.currency import Currency"),
+        ("mesh.web.http", "import mesh.payments"),
+        ("mesh.new_folder.module", "from mesh.office import venue"),
+        ("mesh.payments.service.night", "from mesh.office.spreadsheets import sheet"),
+        ("mesh.core.entry", "from mesh.payments.views import cards"),
         ("mesh.core.entry", "from mesh import ports"),
         ("mesh.core.entry", "from ..views.cards import Card"),
         ("mesh.core.entry", "import apsw"),
         ("mesh.replication.session", "def f() -> None:\n    import trio"),
-        ("mesh.views.wristbands.view", "from mesh.shell.storage.store import Store"),
+        ("mesh.payments.views.wristbands.view", "from mesh.shell.storage.store import Store"),
         ("mesh.ports", "import trio"),
         ("mesh.device.own_logs", "from mesh.shell.storage.store import RunStore"),
         ("mesh.device.own_logs", "import time"),
@@ -425,7 +443,7 @@ def test_every_package_is_looked_at() -> None:
         ("gateway.office.text.keys", "from mesh.commands.output import echo"),
         ("mesh.office.lists", "import click"),
         ("mesh.cli", "from reader.cli import reader"),
-        ("mesh.shell.devices.device", "from mesh.testing import world"),
+        ("mesh.payments.running.device", "from mesh.testing import world"),
         ("mesh.demo.cli", "import gateway.settlement"),
         ("reader.program.app", "from gateway import forward"),
         ("gateway.forwarding.settlement", "import reader.card"),
@@ -435,12 +453,12 @@ def test_every_package_is_looked_at() -> None:
         ("mesh.core.entry", "from datetime import datetime\nstamp = datetime.now()"),
         ("mesh.core.entry", "from nacl.signing import SigningKey\nkey = SigningKey.generate()"),
         ("mesh.core.entry", "from nacl import utils"),
-        ("mesh.views.wristbands.view", "import time"),
-        ("mesh.views.wristbands.view", "from os import urandom"),
+        ("mesh.payments.views.wristbands.view", "import time"),
+        ("mesh.payments.views.wristbands.view", "from os import urandom"),
         ("reader.tap.machine", "import secrets"),
         ("reader.card", "from pathlib import Path"),
         ("reader.wristbands.authorisation", "import random"),
-        ("mesh.testing.people.truth", "from mesh.views.wristbands import account"),
+        ("mesh.testing.people.truth", "from mesh.payments.views.wristbands import account"),
         ("gateway.forward", "import sqlite3"),
         ("gateway.forward", "data = open('state').read()"),
         ("gateway.fiscal_trial.rules", "from gateway import forward"),
@@ -449,7 +467,7 @@ def test_every_package_is_looked_at() -> None:
 )
 def test_source_that_breaks_a_rule_is_named(module: str, source: str) -> None:
     known = frozenset(
-        {"mesh.ports", "mesh.views.wristbands.view", "mesh.courier.bundle", "gateway.forward", "experiments"}
+        {"mesh.ports", "mesh.payments.views.wristbands.view", "mesh.courier.bundle", "gateway.forward", "experiments"}
     )
     found = violations(module, source, known=known)
     assert found
@@ -464,7 +482,7 @@ def test_source_that_breaks_a_rule_is_named(module: str, source: str) -> None:
             "import hashlib\nimport cbor2\nfrom nacl.signing import VerifyKey\nfrom mesh import limits",
         ),
         ("mesh.core.chain", "from .entry import Entry"),
-        ("mesh.views.wristbands.view", "from mesh.core.entry import Entry\nfrom ..limits import SEQ_MAX"),
+        ("mesh.payments.views.wristbands.view", "from mesh.core.entry import Entry\nfrom ..limits import SEQ_MAX"),
         ("mesh.shell.clock", "import time\nimport trio\nfrom mesh.ports import Clock\nnow = time.monotonic()"),
         ("reader.program.app", "from mesh.shell.node import Node\nimport nfc"),
         ("mesh.testing.venue_sim.world", "from reader import tap\nfrom gateway import forward"),

@@ -9,7 +9,8 @@ from typing import Final
 import pytest
 
 from mesh import limits
-from mesh.core import bundle_key, kinds, offline_limits, online_check, revocation
+from mesh.core import bundle_key, kinds, revocation
+from mesh.payments.formats import offline_limits, online_check
 from mesh.replication import fetch_scheduler, frontier, messages, overlay, overlay_state
 
 SPECS: Final = Path(__file__).resolve().parents[2] / "docs" / "spec"

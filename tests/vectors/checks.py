@@ -7,10 +7,10 @@ from typing import Final
 
 from mesh.core.codec import Value, encode
 from mesh.core.entry import SIGNATURE_BYTES
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.core.signing import Domain
 from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from tests.support.factory import EnrolledDevice
 
 CARD: Final = bytes(range(8))

@@ -7,9 +7,9 @@ from typing import Final
 
 from mesh.core.codec import Value, encode
 from mesh.core.entry import SIGNATURE_BYTES
-from mesh.core.fiscal_mark import Begun, FiscalState, OutageUnderWay, sign_mark
 from mesh.core.signing import Domain
 from mesh.limits import FISCAL_TEXT_CHARS_MAX
+from mesh.payments.formats.fiscal_mark import Begun, FiscalState, OutageUnderWay, sign_mark
 from tests.support.factory import EnrolledDevice
 from tests.support.fiscal.acknowledgements import RECORD, SIGNATURE, mark_about
 

@@ -18,6 +18,7 @@ from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import sign_revocation
 from mesh.limits import BATCH_ENTRIES_MAX, BUCKETS_COUNT, ENTRY_BODY_BYTES_MAX, HOPS_MAX, TIME_MS_MAX
+from mesh.payments.views.wristbands.evidence import make_proof
 from mesh.replication.contacts import Contact
 from mesh.replication.frontier import DetachedSegment, LogSummary
 from mesh.replication.messages import (
@@ -41,7 +42,6 @@ from mesh.replication.messages import (
     Want,
     encode_message,
 )
-from mesh.views.wristbands.evidence import make_proof
 from tests.support.factory import NOON_MS, EnrolledDevice, LogWriter, Venue, Wristband
 from tests.vectors.acknowledgement_batches import batch_vectors
 from tests.vectors.checks import check_vectors

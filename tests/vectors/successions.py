@@ -1,8 +1,8 @@
 """Test vectors for epoch successions."""
 
-from mesh.core.settlement_signature import sign_service_statement
 from mesh.core.signing import Domain
 from mesh.limits import STORE_EPOCHS_MAX
+from mesh.payments.formats.settlement_signature import sign_service_statement
 
 A, B, CURRENT = b"\x0a" * 16, b"\x0b" * 16, b"\x0c" * 16
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from mesh.core.codec import Value, encode
 from mesh.core.kinds import Operation
-from mesh.entries.tap_body import TapBody
-from mesh.entries.wristband_record import RECORD_BYTES
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.entries.wristband_record import RECORD_BYTES
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 Vector = dict[str, object]

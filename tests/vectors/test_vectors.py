@@ -11,42 +11,42 @@ from typing import Any, Final
 
 import pytest
 
-import mesh.core.acknowledgement_batch
 import mesh.core.certificate
 import mesh.core.chain
 import mesh.core.codec
 import mesh.core.entry
-import mesh.core.fiscal_mark
 import mesh.core.fork
-import mesh.core.online_check
 import mesh.core.revocation
-import mesh.core.settlement_signature
-import mesh.core.succession
 import mesh.courier.parcels
-import mesh.entries.receipt_print
 import mesh.errors
+import mesh.payments.entries.receipt_print
+import mesh.payments.formats.acknowledgement_batch
+import mesh.payments.formats.fiscal_mark
+import mesh.payments.formats.online_check
+import mesh.payments.formats.settlement_signature
+import mesh.payments.formats.succession
+import mesh.payments.views.wristbands.evidence
 import mesh.replication.contacts
 import mesh.replication.events
 import mesh.replication.messages
-import mesh.views.wristbands.evidence
-from mesh.core.acknowledgement_batch import verify_acknowledgement_batch
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import parse_venue_root
 from mesh.core.chain import Genesis, first_bad_signature, parse_genesis, split_batch, validate_batch, verify_tip
 from mesh.core.entry import LOG_ID_BYTES, decode_entry, entry_id, verify_signature
-from mesh.core.fiscal_mark import verify_mark
 from mesh.core.fork import check_fork_proof
-from mesh.core.online_check import decode_check_request, verify_check_response
 from mesh.core.revocation import parse_revocation
-from mesh.core.succession import verify_succession
 from mesh.courier.parcels import decrypt_chunk, encrypt_chunk, parse_chunk_name
-from mesh.entries.receipt_print import PrintBody, decode_print
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.tap_validation import TapRejection, ValidTap, author_of, read_tap
 from mesh.errors import PeerError
+from mesh.payments.entries.receipt_print import PrintBody, decode_print
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.tap_validation import TapRejection, ValidTap, author_of, read_tap
+from mesh.payments.formats.acknowledgement_batch import verify_acknowledgement_batch
+from mesh.payments.formats.fiscal_mark import verify_mark
+from mesh.payments.formats.online_check import decode_check_request, verify_check_response
+from mesh.payments.formats.succession import verify_succession
+from mesh.payments.views.wristbands.evidence import verify_proof
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.messages import decode_message, encode_message
-from mesh.views.wristbands.evidence import verify_proof
-from mesh.views.wristbands.view import WristbandsView
 from tests.vectors.make import DIRECTORY, make
 
 FILES: Final = (
@@ -73,25 +73,25 @@ ERRORS: Final[dict[str, type[PeerError]]] = {
     for module in (
         mesh.core.certificate,
         mesh.core.chain,
-        mesh.core.online_check,
-        mesh.core.fiscal_mark,
+        mesh.payments.formats.online_check,
+        mesh.payments.formats.fiscal_mark,
         mesh.core.codec,
         mesh.core.entry,
         mesh.core.fork,
         mesh.replication.contacts,
         mesh.replication.messages,
         mesh.core.revocation,
-        mesh.core.settlement_signature,
+        mesh.payments.formats.settlement_signature,
         mesh.courier.parcels,
-        mesh.core.succession,
-        mesh.core.acknowledgement_batch,
-        mesh.entries.receipt_print,
+        mesh.payments.formats.succession,
+        mesh.payments.formats.acknowledgement_batch,
+        mesh.payments.entries.receipt_print,
         mesh.errors,
-        mesh.views.wristbands.evidence,
+        mesh.payments.views.wristbands.evidence,
     )
     for name, error in vars(module).items()
     if isinstance(error, type) and issubclass(error, PeerError)
-} | {"NoCase": mesh.views.wristbands.evidence.InvalidProof}  # The vectors keep its released name.
+} | {"NoCase": mesh.payments.views.wristbands.evidence.InvalidProof}  # The vectors keep its released name.
 
 
 def rejects(file: str) -> pytest.MarkDecorator:

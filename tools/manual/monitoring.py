@@ -15,7 +15,7 @@ from tools.manual.markdown import code, escape, page, table
 
 METRIC_MODULES: Final = {
     "All programs": ("mesh.shell.monitoring.monitor", "mesh.shell.monitoring.port"),
-    "Devices": ("mesh.shell.service.metrics",),
+    "Devices": ("mesh.payments.service.metrics",),
     "Readers and stalls": ("reader.program.metrics",),
     "Devices with an upstream": ("gateway.forwarding.metrics",),
     "Settlement service": ("gateway.settlement.api.metrics", "gateway.settlement.postgres.metrics"),

@@ -6,12 +6,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from gateway.office.text.settings import format_value
-from mesh.core.currency import Currency
 from mesh.office.limits import LIMITS
-from mesh.shell.service.settings import SETTING_SPECS
-from mesh.views.config.document import VenueConfig
-from mesh.views.config.setting_types import Setting
-from mesh.views.config.settings import settings_in
+from mesh.payments.formats.currency import Currency
+from mesh.payments.service.settings import SETTING_SPECS
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.config.setting_types import Setting
+from mesh.payments.views.config.settings import settings_in
 from tools.manual.markdown import code, escape, page, table
 
 _EXAMPLE: Final = VenueConfig("", Currency("EUR", 2), (), 5000, b"", b"", b"")

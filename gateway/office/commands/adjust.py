@@ -15,17 +15,17 @@ from gateway.office.text.adjustments import manual_adjustments, plan_document, p
 from mesh.commands.inspection import print_json
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
-from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.office.adjustments.expiry import expire_balances, plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, Draft, adjust, list_adjustments
 from mesh.office.manager import manager_holdings
 from mesh.office.revoke import resolve_devices
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.views.adjusting import Verdict
-from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.gap_split import CountAs
 
 _NOTE: Final = click.option("--note", default="", help="The reason. Every device stores it, so name no guest.")
 _PARTIES: Final = "venue, wristband:NUMBER, bar:NAME, till:NAME or trader:NAME [default: venue]."

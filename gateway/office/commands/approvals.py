@@ -19,13 +19,13 @@ from gateway.office.commands.publish import (
 from mesh.commands.inspection import print_json
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.core.currency import Currency
 from mesh.errors import LocalError
-from mesh.formatting.table import format_table
 from mesh.office.approvals import OpenApproval, list_approvals, release_approvals
 from mesh.office.venue import read_config
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json
-from mesh.views.wristbands.number import wristband_number
 
 _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 _NOT_REACHED: Final = "No device was reached, so some approvals may be missing."

@@ -36,19 +36,19 @@ from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import DIRECTORY, FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.certificate import parse_venue_root
-from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX
 from mesh.office.cases import record_charge, record_decision, record_top_up_credit
 from mesh.office.location import is_venue, remember_venue
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.service.cases import open_cases
+from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
+from mesh.payments.views.wristbands.cases import find_cases, prove_case, select_case, select_wristband
+from mesh.payments.views.wristbands.evidence import InvalidProof, verify_proof
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.service.cases import open_cases
 from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
-from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
-from mesh.views.wristbands.cases import find_cases, prove_case, select_case, select_wristband
-from mesh.views.wristbands.evidence import InvalidProof, verify_proof
 
 _ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "write-off": CaseAction.WRITE_OFF}
 _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")

@@ -13,10 +13,10 @@ from gateway.office.text.lists import chip_price_lines, product_row
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_price_file, yes_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.formatting.table import format_table
 from mesh.office.list_import import PricePreview, import_prices
 from mesh.office.state import load_office
-from mesh.views.config.document import VenueConfig
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.config.document import VenueConfig
 
 
 @click.group()

@@ -16,12 +16,12 @@ from mesh.commands.options import FILE, decimal_comma_option, out_option, venue_
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
-from mesh.formatting.table import format_table
 from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.office.payouts.claims import fetch_claims, list_contacts, open_with_views
 from mesh.office.payouts.selection import ClaimStatus, by_wristband
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.wristbands.number import find_wristband
 from mesh.shell.system.files import require_creatable, write_new_file
-from mesh.views.wristbands.number import find_wristband
 
 json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 page_option: Final = click.option("--page", metavar="URL", help="Address of the guest page [default: as configured].")

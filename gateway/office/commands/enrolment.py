@@ -17,22 +17,22 @@ from gateway.office.commands.publish import print_registry_update, sync_registry
 from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.commands.options import interface_option, out_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
 from mesh.core.text import format_count
-from mesh.formatting.table import format_table
 from mesh.limits import JOIN_CSV_BYTES_MAX
 from mesh.office.devices import issue_codes, withdraw_code
 from mesh.office.join_codes import InvitationResult, open_office, plan_invitations
 from mesh.office.join_server import WELCOME_PORT, JoinServerOptions, run_join_server
+from mesh.office.spreadsheets.devices import read_device_list
 from mesh.office.state import load_office
+from mesh.payments.formats.join import DeviceAssignment, JoinCodeStatus, code_status
+from mesh.payments.formatting.table import format_table
+from mesh.payments.service.program import EVERY_INTERFACE, EndpointType
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import EVERY_INTERFACE, EndpointType
 from mesh.shell.system.files import read_file, require_creatable, write_new_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_output import queue_standard_output
-from mesh.spreadsheets.devices import read_device_list
 
 _HOUR_S: Final = 3600
 _DEVICE_HEADINGS: Final = ("Device", "Roles", "Zone")

@@ -24,8 +24,8 @@ from mesh.office.planning.plan_file import EXAMPLE, read_plan
 from mesh.office.planning.plot import require_plot_file
 from mesh.office.tickets.exposure import TicketExposure, read_ticket_exposure
 from mesh.office.venue import read_config
+from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.shell.system.files import read_file
-from mesh.views.membership.chip_keys import KeySettings
 
 
 @click.command()

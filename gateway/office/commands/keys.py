@@ -21,9 +21,9 @@ from gateway.office.commands.publish import (
 from gateway.office.text.keys import describe_waiting, holder_lines, key_warnings, setting_lines
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.formatting.table import join_sections
 from mesh.office import key_rollout
 from mesh.office.key_rollout import RolloutStep, read_key_status
+from mesh.payments.formatting.table import join_sections
 
 
 @click.group()

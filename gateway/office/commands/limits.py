@@ -12,11 +12,11 @@ from mesh.commands.default_venue import default_venue
 from mesh.commands.options import DIRECTORY, track_venue
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.venue_settings import setting_options
-from mesh.core.currency import Currency, currency_of
 from mesh.office.limits import LIMITS, change_limits
 from mesh.office.planning.plan import format_length, parse_length
 from mesh.office.planning.profile import SpendingProfile, suggest
 from mesh.office.venue import read_config
+from mesh.payments.formats.currency import Currency, currency_of
 
 
 @click.command("limits")

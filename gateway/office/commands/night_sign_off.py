@@ -19,11 +19,11 @@ from gateway.office.text.office_warnings import name_lines
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.unpublished import office_command
-from mesh.entries.night_mark import SignOffType
 from mesh.office.adjustments.missing_taps import sign_off_and_post
 from mesh.office.manager import as_manager
 from mesh.office.revoke import resolve_devices
 from mesh.office.sign_off import SignedOff, check_reason, end_event, resume_event
+from mesh.payments.entries.night_mark import SignOffType
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _NAMES: Final = click.argument("name", metavar="NAME...", nargs=-1, required=True)

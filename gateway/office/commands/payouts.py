@@ -40,9 +40,9 @@ from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
 from mesh.office.payouts.run_limits import RunLimits
 from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run, short_id
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import open_holdings
-from mesh.views.wristbands.number import wristband_number
 
 
 @click.group()

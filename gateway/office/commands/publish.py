@@ -20,18 +20,18 @@ from gateway.office.text.office_warnings import list_status_lines, merge_lines, 
 from mesh.commands.options import interface_option, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
-from mesh.core.ledger_address import BadLedgerAddress, parse_ledger_address
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
-from mesh.formatting.labels import describe_device
 from mesh.office.ledger_link import THE_LEDGER, LedgerLink, sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
 from mesh.office.venue import build_bootstrap, read_config
+from mesh.payments.formats.ledger_address import BadLedgerAddress, parse_ledger_address
+from mesh.payments.formatting.labels import describe_device
+from mesh.payments.service.catch_up import CatchUpReporter
+from mesh.payments.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.catch_up import CatchUpReporter
-from mesh.shell.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.shell.system.output import Output
 from mesh.shell.system.services import load_service
 

@@ -26,7 +26,6 @@ from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
-from mesh.formatting.labels import describe_device
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest
 from mesh.office.devices import mark_found, retire
@@ -40,8 +39,9 @@ from mesh.office.revoke import (
     rotate_bundle_key,
 )
 from mesh.office.venue import build_bootstrap
+from mesh.payments.formatting.labels import describe_device
+from mesh.payments.running.key_distribution import KeyRotation
 from mesh.remedies import Revoke, WriteOffPermanently
-from mesh.shell.devices.key_distribution import KeyRotation
 from mesh.shell.system.files import require_absent, write_new_file
 
 _LOG_POSITION: Final = re.compile(

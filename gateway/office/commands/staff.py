@@ -14,10 +14,10 @@ from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.text import format_count
-from mesh.formatting.table import format_table
 from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.office.list_import import import_staff
 from mesh.office.state import load_office
+from mesh.payments.formatting.table import format_table
 
 
 @click.group()

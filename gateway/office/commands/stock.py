@@ -13,10 +13,10 @@ from gateway.office.text.lists import delivered_rows, describe_delivery, movemen
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file, yes_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
-from mesh.formatting.table import format_table
 from mesh.limits import STOCK_CSV_BYTES_MAX
 from mesh.office.list_import import DeliveryPreview, import_delivery
 from mesh.office.state import load_office
+from mesh.payments.formatting.table import format_table
 
 
 @click.group()

@@ -17,13 +17,13 @@ from mesh.commands.inspection import print_json
 from mesh.commands.list_import import NotConfirmed, read_list_file
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
-from mesh.core.csv_export import encode_csv
 from mesh.limits import TICKET_FILE_BYTES_MAX
 from mesh.office.tickets.books import TicketBooks, load_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
 from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.venue import read_config
+from mesh.payments.formats.csv_export import encode_csv
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.files import write_new_file
 

@@ -32,12 +32,12 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.evidence import check_documents, verify_evidence
 from mesh.office.traders.office import Presentation, TraderOffice, at_office, today
 from mesh.office.venue import read_config
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.service.night import open_holdings
 from mesh.translations import LANGUAGES, load_catalogue
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.scope import NightChoice
 
 _Command = Callable[..., None]
 _JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")

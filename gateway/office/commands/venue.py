@@ -24,20 +24,20 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.venue_settings import setting_options
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import encode_bootstrap_bundle
-from mesh.core.join import roles_problem
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.formatting.labels import describe_device, format_entries
-from mesh.formatting.table import format_table
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.office.settings import SettingsChange, change_settings, create_event
 from mesh.office.venue import accept_response, build_bootstrap, enrol, read_config, repeat_response
+from mesh.payments.formats.join import roles_problem
+from mesh.payments.formatting.labels import describe_device, format_entries
+from mesh.payments.formatting.table import format_table
+from mesh.payments.service.notice_text import roles_text
+from mesh.payments.service.status_text import TEST_EVENT
+from mesh.payments.views.config.settings import CASH_ROUNDING, PER_TAP_CAP, settings_in
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
-from mesh.shell.service.notice_text import roles_text
-from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.config.settings import CASH_ROUNDING, PER_TAP_CAP, settings_in
 
 _ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
 _ROLES = click.option(

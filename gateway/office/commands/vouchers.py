@@ -9,13 +9,13 @@ import trio
 
 from mesh.commands.options import FILE, decimal_comma_option, venue_option
 from mesh.commands.output import echo, exit_on_error
-from mesh.core.csv_export import format_csv
 from mesh.core.text import format_count
 from mesh.limits import VOUCHERS_MAX
 from mesh.office.lists import make_vouchers
+from mesh.payments.formats.csv_export import format_csv
+from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.register.voucher_number import group_digits
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.register.sales import format_plain_amount
-from mesh.views.register.voucher_number import group_digits
 
 
 @click.command()

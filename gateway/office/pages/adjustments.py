@@ -14,9 +14,9 @@ from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, Draft, adjust, list_adjustments
 from mesh.office.traders.drafts import find_registers
-from mesh.views.adjusting import Verdict
-from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.gap_split import CountAs
+from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.gap_split import CountAs
 
 routes = Routes()
 

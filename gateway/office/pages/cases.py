@@ -15,14 +15,13 @@ from gateway.office.text.cases_find import search_top_ups
 from gateway.office.text.cases_json import Fields, history_document, show_document, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_rows
 from mesh.core.kinds import Role
-from mesh.entries.case_decision import CaseAction
 from mesh.errors import LocalError
 from mesh.messages import message_of
 from mesh.office.cases import RecordedDecision, record_charge, record_decision
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.service.cases import stored_cases
-from mesh.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
-from mesh.views.wristbands.cases import (
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.service.cases import stored_cases
+from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
+from mesh.payments.views.wristbands.cases import (
     CaseSource,
     DoubleSpendCase,
     cases_of,
@@ -31,8 +30,9 @@ from mesh.views.wristbands.cases import (
     select_case,
     select_wristband,
 )
-from mesh.views.wristbands.charges import ChargeDraft
-from mesh.views.wristbands.number import DIGITS, wristband_number
+from mesh.payments.views.wristbands.charges import ChargeDraft
+from mesh.payments.views.wristbands.number import DIGITS, wristband_number
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
 _WORDING: Final = {"operation": describe_operation, "top_up_note": top_up_note, "balance_notes": balance_notes}

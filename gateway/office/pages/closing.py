@@ -12,23 +12,23 @@ from gateway.office.pages.exports import download_address, export_directory, lis
 from gateway.office.text.adjustments import plan_notes, plan_tables, signed_text
 from mesh.core.certificate import DeviceCertificate
 from mesh.dashboard.text import natural_order
-from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
-from mesh.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.limits import NIGHTS_MAX
 from mesh.office.adjustments.missing_taps import sign_off_and_post
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.manager import as_manager
 from mesh.office.sign_off import end_event, resume_event
-from mesh.shell.archive.archive import missing_lines
+from mesh.payments.archive.archive import missing_lines
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
+from mesh.payments.service.night import open_holdings
+from mesh.payments.service.night_archive import archive_night, archived_figures
+from mesh.payments.service.notice_text import unix_ms
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.report import DeviceState, NightReport, Severity
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.service.night import open_holdings
-from mesh.shell.service.night_archive import archive_night, archived_figures
-from mesh.shell.service.notice_text import unix_ms
-from mesh.views.night.assemble import night_report
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import find_nights
-from mesh.views.night.report import DeviceState, NightReport, Severity
 
 _ARCHIVES: Final = "archives"
 _DECISIONS: Final = {

@@ -16,7 +16,6 @@ from gateway.office.text.keys import key_warnings
 from gateway.office.text.revoke import found_lines, preview_lines
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name, same_device_name
-from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
 from mesh.limits import JOIN_CSV_BYTES_MAX
@@ -28,15 +27,16 @@ from mesh.office.join_server import unused_codes
 from mesh.office.key_rollout import KeyStatus
 from mesh.office.registry_recovery import confirm_moved
 from mesh.office.revoke import RevocationPreview, read_device_record, resolve_device, revoke
+from mesh.office.spreadsheets.devices import read_device_list
 from mesh.office.state import load_office
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.text import nights_text
+from mesh.payments.formats.join import DeviceAssignment
+from mesh.payments.service.night import read_night
+from mesh.payments.views.register.predecessors import find_predecessor
 from mesh.remedies import WriteOffPermanently
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import read_night
-from mesh.spreadsheets.devices import read_device_list
-from mesh.views.register.predecessors import find_predecessor
 from mesh.web.qr import qr_svg
 
 ROLES: Final = {

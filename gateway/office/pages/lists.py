@@ -20,8 +20,6 @@ from gateway.office.text.lists import (
 )
 from mesh.core.device_name import matches_search
 from mesh.core.text import format_count
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.staff import StaffList
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, STAFF_CSV_BYTES_MAX, STOCK_CSV_BYTES_MAX
 from mesh.office.ledger_link import THE_LEDGER
@@ -35,9 +33,11 @@ from mesh.office.list_import import (
     import_staff,
 )
 from mesh.office.list_table import ListTable, price_table, staff_table
+from mesh.office.spreadsheets.prices import COLUMNS
 from mesh.office.voucher_batches import batch_ids, load_batch
-from mesh.spreadsheets.prices import COLUMNS
-from mesh.views.config.document import VenueConfig
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.staff import StaffList
+from mesh.payments.views.config.document import VenueConfig
 
 _SENDING: Final = "The last table shows which bars have confirmed it."
 _STALE: Final = "The list was changed elsewhere after you opened the form. This preview compares with the newest list."

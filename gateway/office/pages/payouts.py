@@ -25,7 +25,7 @@ from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
 from mesh.office.payouts.run_limits import RunLimits
 from mesh.office.payouts.runs import FILE_METHODS, SHORT_ID_DIGITS, find_runs, total_minor
-from mesh.views.wristbands.payouts import PayoutState
+from mesh.payments.views.wristbands.payouts import PayoutState
 
 _BANK_FILES: Final = "bank"
 _ALL_RUNS: Final = "all"

@@ -11,27 +11,27 @@ from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
 from gateway.office.sales_reader import Sales
 from gateway.settlement.reports import takings_report
-from mesh.core.csv_export import encode_csv
 from mesh.core.device_name import matches_search
 from mesh.dashboard.text import natural_order
-from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError
-from mesh.formatting.labels import format_local_minute
 from mesh.office.payouts.planning import event_config
+from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.payments.formats.csv_export import encode_csv
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.giveaways.rules import nightly_limits
+from mesh.payments.views.lists.staff import cashier_label
+from mesh.payments.views.night.giveaways import giveaways_section, unrecorded_registers
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.provisional import find_finality
+from mesh.payments.views.night.scope import select_night
+from mesh.payments.views.register.day import CashierTotal
+from mesh.payments.views.register.z_report import z_report_lines, z_report_title
+from mesh.payments.views.reports.journals import JournalSource, build_journals
+from mesh.payments.views.reports.labels import product_title, register_labels
+from mesh.payments.views.sales.takings import sum_takings
+from mesh.payments.views.sales.totals import sum_totals
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.service.night import open_holdings
-from mesh.views.giveaways.rules import nightly_limits
-from mesh.views.lists.staff import cashier_label
-from mesh.views.night.giveaways import giveaways_section, unrecorded_registers
-from mesh.views.night.nights import find_nights
-from mesh.views.night.provisional import find_finality
-from mesh.views.night.scope import select_night
-from mesh.views.register.day import CashierTotal
-from mesh.views.register.z_report import z_report_lines, z_report_title
-from mesh.views.reports.journals import JournalSource, build_journals
-from mesh.views.reports.labels import product_title, register_labels
-from mesh.views.sales.takings import sum_takings
-from mesh.views.sales.totals import sum_totals
 
 routes = Routes()
 

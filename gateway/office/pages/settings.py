@@ -13,7 +13,6 @@ from gateway.office.handlers import Done, Download, Page, Routes, Submission, Vi
 from gateway.office.text.keys import describe_setting, describe_waiting, key_warnings
 from gateway.office.text.office_warnings import chip_limit_lines
 from gateway.office.text.settings import describe_value, format_input
-from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
 from mesh.limits import VELOCITY_WINDOW_S_MAX
 from mesh.office import key_rollout
@@ -24,12 +23,13 @@ from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.state import load_office
 from mesh.office.tickets.exposure import ticket_exposure
 from mesh.office.venue import read_config
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.config.seller import missing_seller_warning
+from mesh.payments.views.config.setting_types import Setting
+from mesh.payments.views.config.settings import settings_in
+from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.remedies import advise
-from mesh.views.config.document import VenueConfig
-from mesh.views.config.seller import missing_seller_warning
-from mesh.views.config.setting_types import Setting
-from mesh.views.config.settings import settings_in
-from mesh.views.membership.chip_keys import KeySettings
 
 _RATE_PARTS: Final = ("velocity_taps", "velocity_minutes")
 _SAVED: Final = "Saved. The Lists page shows which bars have the new settings."

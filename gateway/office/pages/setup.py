@@ -13,8 +13,8 @@ from gateway.office.office import BACKUP_PENDING_FILE
 from mesh.errors import LocalError
 from mesh.office.backup import pack_backup
 from mesh.office.settings import create_event
+from mesh.payments.views.config.settings import PER_TAP_CAP
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_FILE
-from mesh.views.config.settings import PER_TAP_CAP
 
 BACKUP_NAME: Final = "event-backup.tar.gz"
 _DOWNLOADED: Final = b"downloaded"

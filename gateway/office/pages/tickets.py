@@ -10,7 +10,6 @@ from typing import Final
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.adjustments import sign_plan
 from gateway.office.text import tickets as text
-from mesh.core.csv_export import encode_csv
 from mesh.errors import LocalError
 from mesh.limits import TICKET_FILE_BYTES_MAX
 from mesh.office.tickets.books import TicketBooks, load_books, read_books
@@ -19,6 +18,7 @@ from mesh.office.tickets.importing import ImportPlan, import_credit
 from mesh.office.tickets.orders import load_orders
 from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.venue import read_config
+from mesh.payments.formats.csv_export import encode_csv
 
 TICKETS_SHOWN_AT_ONCE_MAX: Final = 2000
 """More of them could take over a second to add up, which then needs a button and a progress page."""

@@ -19,10 +19,10 @@ from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.office import Presentation, TraderOffice, at_office
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.reports.labels import register_labels
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.service.night import open_holdings
 from mesh.translations import LANGUAGES, load_catalogue
-from mesh.views.reports.labels import register_labels
 
 _Result = TypeVar("_Result")
 _STATEMENTS: Final = "statements"

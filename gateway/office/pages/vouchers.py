@@ -12,7 +12,7 @@ from mesh.errors import LocalError
 from mesh.limits import NAME_CHARS_MAX
 from mesh.office.lists import make_vouchers
 from mesh.office.voucher_batches import load_batch, save_batch
-from mesh.views.register.voucher_number import group_digits
+from mesh.payments.views.register.voucher_number import group_digits
 from mesh.web.qr import qr_svg
 
 _BATCH_MAX: Final = 2000

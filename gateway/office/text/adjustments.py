@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from mesh.core.text import format_count
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.office.adjustments.plan import AdjustmentPlan, adjustment_id
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.adjusting import Doubt
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.remedies import CorrectAmount, SettleMissingTaps, advise, option
 from mesh.shell.system.output import Json
-from mesh.views.adjusting import Doubt
-from mesh.views.wristbands.number import wristband_number
 
 _ROWS_MAX: Final = 20
 _AMOUNTS: Final = ("Guests", "Sales", "Top-ups less payouts", "Trader")

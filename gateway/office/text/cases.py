@@ -8,16 +8,16 @@ from typing import Final, TypeAlias
 
 from gateway.office.text.cases_json import Fields, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_lines
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.entries.case_decision import CaseAction
-from mesh.formatting.labels import format_time, money_format, operation_label
-from mesh.formatting.table import format_table
 from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.labels import format_time, money_format, operation_label
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.risk import Risk
 from mesh.remedies import ChangeLimits, ShowCase, advise
-from mesh.views.wristbands.cases import DoubleSpendCase, branch_name
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.risk import Risk
 
 _Money: TypeAlias = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3

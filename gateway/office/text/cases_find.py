@@ -7,12 +7,12 @@ from pathlib import Path
 
 from gateway.office.text.cases_json import Fields, history_document, search_document
 from mesh.errors import LocalError
-from mesh.shell.service.cases import open_cases
-from mesh.shell.service.night import open_holdings
-from mesh.views.night.cases import HeldCases
-from mesh.views.night.holdings import Holdings
-from mesh.views.reports.top_up_search import TopUpIndex, TopUpMatches, TopUpQuery, find_top_ups
-from mesh.views.wristbands.cases import select_wristband
+from mesh.payments.service.cases import open_cases
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.reports.top_up_search import TopUpIndex, TopUpMatches, TopUpQuery, find_top_ups
+from mesh.payments.views.wristbands.cases import select_wristband
 
 
 def find_by_number(directory: Path, number: str) -> Fields:

@@ -8,12 +8,12 @@ from typing import Any, Final, TypeAlias
 from gateway.office.text.charges import charge_fields, replacement_fields
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
-from mesh.entries.manager_adjustment import Reason
-from mesh.entries.transaction import Transaction
 from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
-from mesh.views.reports.top_up_search import TopUpMatches
-from mesh.views.wristbands.account import Basis, WristbandAccount
-from mesh.views.wristbands.cases import (
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.reports.top_up_search import TopUpMatches
+from mesh.payments.views.wristbands.account import Basis, WristbandAccount
+from mesh.payments.views.wristbands.cases import (
     Branch,
     BranchTap,
     CaseSource,
@@ -27,16 +27,16 @@ from mesh.views.wristbands.cases import (
     read_entry,
     select_wristband,
 )
-from mesh.views.wristbands.evidence import DoubleSpendProof
-from mesh.views.wristbands.movement_text import describe_items, describe_movement
-from mesh.views.wristbands.movements import Activity, Movement, account_history
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.other_hands import list_taps
-from mesh.views.wristbands.payouts import SignedPayout, paid_out_minor
-from mesh.views.wristbands.reimbursements import net_debit
-from mesh.views.wristbands.replacements import previous_wristbands, with_successors
-from mesh.views.wristbands.risk import SPENDING
-from mesh.views.wristbands.statement import AccountStatement, wristband_statement
+from mesh.payments.views.wristbands.evidence import DoubleSpendProof
+from mesh.payments.views.wristbands.movement_text import describe_items, describe_movement
+from mesh.payments.views.wristbands.movements import Activity, Movement, account_history
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.other_hands import list_taps
+from mesh.payments.views.wristbands.payouts import SignedPayout, paid_out_minor
+from mesh.payments.views.wristbands.reimbursements import net_debit
+from mesh.payments.views.wristbands.replacements import previous_wristbands, with_successors
+from mesh.payments.views.wristbands.risk import SPENDING
+from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
 
 Fields: TypeAlias = dict[str, Any]
 _NO_ORDER: Final[Fields] = {"products": "", "is_top_up_correction": False}

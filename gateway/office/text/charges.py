@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from mesh.formatting.labels import format_time
-from mesh.formatting.table import format_table
-from mesh.views.wristbands.cases import CaseSource
-from mesh.views.wristbands.charges import ChargeDraft, awaits_unblock
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.replacements import assess_replaced
+from mesh.payments.formatting.labels import format_time
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.wristbands.cases import CaseSource
+from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.replacements import assess_replaced
 
 
 def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None:

@@ -6,10 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from gateway.office.text.payouts import STATE_LABELS, Document, local_time, wristband_fields
-from mesh.core.csv_export import NameCell, encode_csv
-from mesh.core.currency import Currency
 from mesh.core.text import format_count
-from mesh.formatting.table import format_table
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Fetched, Imported
 from mesh.office.payouts.contacts import Contact
@@ -17,11 +14,14 @@ from mesh.office.payouts.payee import Payee, format_iban
 from mesh.office.payouts.printed_codes import CodeImport
 from mesh.office.payouts.runs import short_id
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
+from mesh.payments.formats.csv_export import NameCell, encode_csv
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.remedies import FetchClaims, advise
-from mesh.views.device_views import DeviceViews
-from mesh.views.register.sales import format_plain_amount
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.payouts import PayoutState
 
 CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
 _CONTACT_COLUMNS: Final = ("claim", "wristband", "email", "account_holder", "amount", "currency", "reason")

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chip_keys import LAST_GENERATION
 from mesh.core.text import format_count
-from mesh.formatting.table import format_table
 from mesh.office.key_rollout import KeyHolder, KeyStatus, Readiness
+from mesh.payments.formats.chip_keys import LAST_GENERATION
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.remedies import Retire, Revoke, RotateKey, advise, option
-from mesh.views.membership.chip_keys import KeySettings
 
 _READINESS: Final = {
     Readiness.READY: "ready",

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from gateway.office.text.office_warnings import chip_amount_lines
-from mesh.core.currency import Currency
 from mesh.core.device_name import folded_name
 from mesh.core.text import format_count
-from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.stock import StockKey
 from mesh.office.list_import import DeliveryPreview, PricePreview, StaffPreview
 from mesh.office.state import OfficeState
-from mesh.views.config.document import VenueConfig
-from mesh.views.device_views import DeviceViews
-from mesh.views.lists.catalogue import product_name
-from mesh.views.lists.price_review import product_details
-from mesh.views.lists.stock import StockLevel
+from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.entries.stock import StockKey
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.lists.catalogue import product_name
+from mesh.payments.views.lists.price_review import product_details
+from mesh.payments.views.lists.stock import StockLevel
 
 
 def product_row(product: Product, catalogue: Catalogue, currency: Currency) -> tuple[str, ...]:

@@ -7,15 +7,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.currency import Currency
 from mesh.core.text import LINE_CHARS
 from mesh.core.zone import plain_zone
-from mesh.entries.wristband_record import PACKED_AMOUNT_MINOR_MAX
 from mesh.office.limits import LIMIT_NAMES
 from mesh.office.publishing import PublishingRound
-from mesh.views.config.document import VenueConfig, VenueConfigView
-from mesh.views.config.history import ZONE_PREFIX, differences, field_values, lost_edits
-from mesh.views.config.settings import SETTINGS
+from mesh.payments.entries.wristband_record import PACKED_AMOUNT_MINOR_MAX
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.config.document import VenueConfig, VenueConfigView
+from mesh.payments.views.config.history import ZONE_PREFIX, differences, field_values, lost_edits
+from mesh.payments.views.config.settings import SETTINGS
 
 FIELD_OPTIONS: Final = {
     **{key: setting.option for key, setting in SETTINGS.items() if key not in {"guest_page", "ledger"}},

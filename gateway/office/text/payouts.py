@@ -9,10 +9,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from mesh.core.currency import Currency
 from mesh.core.text import format_count
-from mesh.entries.bank_payout import PayoutMethod
-from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.messages import capitalise
 from mesh.office.payouts.directory import Exported
 from mesh.office.payouts.payee import format_iban
@@ -20,10 +17,13 @@ from mesh.office.payouts.payer import PAYER_FIELDS, Payer
 from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
 from mesh.office.payouts.procedure import Export, Reversal
 from mesh.office.payouts.runs import Run, short_id, total_minor
+from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.payable import Hold
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.remedies import BackUp, CancelRun, ChargeDuplicates, ListCases, ListClaims, SettleMissingTaps, advise, option
-from mesh.views.payable import Hold
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 Document = dict[str, Any]
 

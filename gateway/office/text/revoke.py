@@ -8,12 +8,17 @@ from typing import Final, TypeAlias
 
 from mesh.core.kinds import SELLING, Kind, Operation
 from mesh.core.text import format_count, format_list
-from mesh.entries.sale import decode_sale
-from mesh.entries.table import kind_name
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
-from mesh.formatting.labels import (
+from mesh.office.cutoff.effect import CutoffEffect, wristbands_of
+from mesh.office.cutoff.history import HistoryEntry
+from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options, naming_entries
+from mesh.office.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
+from mesh.office.revoke import DeviceRecord, RevocationPreview
+from mesh.payments.entries.sale import decode_sale
+from mesh.payments.entries.table import kind_name
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.formatting.labels import (
     describe_device,
     format_entries,
     format_time,
@@ -21,15 +26,10 @@ from mesh.formatting.labels import (
     operation_label,
     total_label,
 )
-from mesh.office.cutoff.effect import CutoffEffect, wristbands_of
-from mesh.office.cutoff.history import HistoryEntry
-from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options, naming_entries
-from mesh.office.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
-from mesh.office.revoke import DeviceRecord, RevocationPreview
+from mesh.payments.views.membership.returns import may_have_mac_key
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
 from mesh.remedies import ListCases, Publish, advise, option
-from mesh.views.membership.returns import may_have_mac_key
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.top_up_voids import is_top_up_void
 
 _Money: TypeAlias = Callable[[int], str]
 _ROWS_AROUND: Final = 10

@@ -7,17 +7,17 @@ from collections.abc import Iterator
 from gateway.office.text.keys import describe_setting
 from gateway.office.text.office_warnings import chip_limit_lines
 from mesh.core.text import format_count
-from mesh.entries.rules import RULES_LATEST
-from mesh.formatting.table import format_table
 from mesh.office.limits import LIMITS, RATE
 from mesh.office.planning.plan import format_length
 from mesh.office.seller import vat_number_warning
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.config.seller import missing_seller_warning, seller_lines
+from mesh.payments.views.config.setting_types import Setting
+from mesh.payments.views.config.settings import settings_in
+from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.remedies import UseNewestRules, advise
-from mesh.views.config.document import VenueConfig
-from mesh.views.config.seller import missing_seller_warning, seller_lines
-from mesh.views.config.setting_types import Setting
-from mesh.views.config.settings import settings_in
-from mesh.views.membership.chip_keys import KeySettings
 
 
 def format_value(setting: Setting, config: VenueConfig) -> str:

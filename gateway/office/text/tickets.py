@@ -7,16 +7,16 @@ from dataclasses import asdict, fields
 from typing import Any, Final
 
 from gateway.office.text.adjustments import Table
-from mesh.core.csv_export import NameCell
 from mesh.core.text import format_count
-from mesh.core.ticket_code import ticket_number
-from mesh.formatting.labels import format_local_minute
 from mesh.office.tickets.books import Fate, ShopItem, TicketBooks
 from mesh.office.tickets.importing import WITHDRAW_ABSENT, ImportPlan, Tally
 from mesh.office.tickets.shop_list import Place
+from mesh.payments.formats.csv_export import NameCell
+from mesh.payments.formats.ticket_code import ticket_number
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.remedies import ChargeDuplicates, advise, option
-from mesh.views.register.sales import format_plain_amount
-from mesh.views.wristbands.number import wristband_number
 
 _ROWS_MAX: Final = 50
 _TALLIES: Final = {

@@ -23,11 +23,11 @@ from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS, LedgerRows, WristbandSums
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.manager_adjustment import ManagerAdjustment
-from mesh.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.wristbands.account import ReimbursementClaim, WristbandAccount
-from mesh.views.wristbands.claims import signed_adjustments
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount
+from mesh.payments.views.wristbands.claims import signed_adjustments
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""

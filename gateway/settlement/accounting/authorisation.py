@@ -27,15 +27,15 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from gateway.settlement.accounting.ledger import CLOSING_ACCOUNT
-from mesh.core.approval import Approval, parse_approval
-from mesh.core.online_check import CheckVerdict
-from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.views.config.document import VenueConfig
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.adjustments import settled_records
-from mesh.views.wristbands.decisions import blocking_conflicts, rejected_records
-from mesh.views.wristbands.payouts import in_doubt_minor, paid_out_minor
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
+from mesh.payments.formats.approval import Approval, parse_approval
+from mesh.payments.formats.online_check import CheckVerdict
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.adjustments import settled_records
+from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
+from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 
 
 @dataclass(frozen=True, slots=True)

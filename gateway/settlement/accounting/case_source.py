@@ -1,4 +1,4 @@
-"""A ledger as a `mesh.views.wristbands.cases.CaseSource`. No I/O."""
+"""A ledger as a `mesh.payments.views.wristbands.cases.CaseSource`. No I/O."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.transaction import MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.views.membership.devices import DevicesView
-from mesh.views.register.sales import product_names
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.witnesses import WristbandSource
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.views.membership.devices import DevicesView
+from mesh.payments.views.register.sales import product_names
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 
 class LedgerCases:
@@ -69,7 +69,7 @@ class LedgerCases:
 
 
 class _LedgerWristbands:
-    """The ledger as `mesh.views.wristbands.witnesses.Wristbands`. Valid until the ledger changes."""
+    """The ledger as `mesh.payments.views.wristbands.witnesses.Wristbands`. Valid until the ledger changes."""
 
     def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
         self._rows, self._logs, self._accounts, self.trust = rows, logs, accounts, logs.trust

@@ -11,13 +11,13 @@ from gateway.settlement.accounting.results import PostedLoss, PostedReimbursemen
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.entries.tap_body import decode_taps
-from mesh.entries.tap_validation import validate_taps
-from mesh.views.register.voucher_number import group_digits
-from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
-from mesh.views.wristbands.account import index_by_record_read, walk_branch
-from mesh.views.wristbands.caps import CapViolation, TillTotalsView
-from mesh.views.wristbands.losses import LossReason, explain_losses, untrusted_top_ups_minor
+from mesh.payments.entries.tap_body import decode_taps
+from mesh.payments.entries.tap_validation import validate_taps
+from mesh.payments.views.register.voucher_number import group_digits
+from mesh.payments.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
+from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
+from mesh.payments.views.wristbands.caps import CapViolation, TillTotalsView
+from mesh.payments.views.wristbands.losses import LossReason, explain_losses, untrusted_top_ups_minor
 
 
 def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:

@@ -7,7 +7,7 @@ from itertools import groupby
 
 from gateway.settlement.accounting.results import TillCash
 from gateway.settlement.accounting.takings import ShiftTotals, TakingsReport
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
 
 
 def register_drawers(report: TakingsReport) -> Iterator[tuple[TillCash, Sequence[ShiftTotals]]]:

@@ -1,4 +1,4 @@
-"""A ledger's logs as the input of the night report (:mod:`mesh.views.night.holdings`). No I/O.
+"""A ledger's logs as the input of the night report (:mod:`mesh.payments.views.night.holdings`). No I/O.
 
 The entries are folded into the same views as on a device, so that both use one definition of a complete night.
 """
@@ -19,8 +19,8 @@ from mesh.core.tables import Table, Tables
 from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.closes_only import OPENING_ENTRIES, fold_closes, is_bulk_log
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.closes_only import OPENING_ENTRIES, fold_closes, is_bulk_log
 
 _RECENT_TELEMETRY_ENTRIES: Final = 8
 """Enough to include a log's newest heartbeat among its latency reports."""

@@ -40,19 +40,19 @@ from mesh.core.kinds import Kind, Role
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
-from mesh.entries.bank_payout import PAYOUT_KINDS
-from mesh.entries.fields import TIME_MS
-from mesh.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
-from mesh.entries.tap_body import AbortBody, decode_abort
-from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX
+from mesh.payments.entries.bank_payout import PAYOUT_KINDS
+from mesh.payments.entries.fields import TIME_MS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
+from mesh.payments.entries.tap_body import AbortBody, decode_abort
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
+from mesh.payments.views.quota_text import quota_problem
+from mesh.payments.views.wristbands.account import ReimbursementClaim
+from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, signed_adjustments
+from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutsView
+from mesh.payments.views.wristbands.sightings import SightingsView
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
-from mesh.views.quota_text import quota_problem
-from mesh.views.wristbands.account import ReimbursementClaim
-from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, signed_adjustments
-from mesh.views.wristbands.payouts import EntryPosition, PayoutsView
-from mesh.views.wristbands.sightings import SightingsView
 
 # These quarantine reasons are stored in ledgers and compared by audits, so their wording must not change.
 TOO_MANY_CHECKS: Final = f"its log asked more than {CHECKS_PER_LOG_MAX} questions; this one is not answered"
@@ -396,7 +396,7 @@ class LedgerIngest:
     def _invalidate_aborted(self, log: LedgerLog, abort: AbortBody) -> None:
         """Mark dirty the wristband of an aborted tap or claim, and any checked or adjusted one with its record.
 
-        An abort applies only to its own log and to logs that its genesis names (`mesh.entries.tap_validation`).
+        An abort applies only to its own log and to logs that its genesis names (`entries.tap_validation`).
         """
         self.aborted_records.add(abort.written_hash[:HASH_PREFIX_BYTES])
         for log_id in {log.log_id, *(head.log_id for head in log.context.known_heads)}:

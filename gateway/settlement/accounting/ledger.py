@@ -20,7 +20,7 @@ venue owes to wristband holders; "suspense" is money that cannot be attributed t
 
 An untrusted tap (after a fork, bad signature or revocation) posts to suspense instead of card liability, so the bar is
 still paid. An aborted tap, or a reissue onto the same wristband, posts nothing. Validity and gaps are decided by the
-code that readers use: `mesh.entries.tap_validation` and `mesh.views.wristbands`.
+code that readers use: `mesh.payments.entries.tap_validation` and `mesh.payments.views.wristbands`.
 
 :func:`compute_postings` uses all of a wristband's taps, so arrival order cannot matter. :func:`is_independent`
 identifies the common case in which a new tap can be posted incrementally.
@@ -36,27 +36,27 @@ from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
-from mesh.entries.bank_payout import PayoutMethod
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.rules import RULES_INITIAL
-from mesh.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
-from mesh.entries.tap_validation import LogAuthor, abort_applies
-from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import NO_PARENT, RECORD_BYTES, decode_record
-from mesh.replication.trust import TrustView
-from mesh.views.wristbands.account import (
+from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_INITIAL
+from mesh.payments.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
+from mesh.payments.entries.tap_validation import LogAuthor, abort_applies
+from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import NO_PARENT, RECORD_BYTES, decode_record
+from mesh.payments.views.wristbands.account import (
     ConflictBranches,
     ReimbursementClaim,
     SignedAdjustment,
     WristbandAccount,
     find_conflicts,
 )
-from mesh.views.wristbands.accounting import Aborts, apply_rules
-from mesh.views.wristbands.history import TapRecords
-from mesh.views.wristbands.losses import settled_taps, suspense_transactions
-from mesh.views.wristbands.missing_writes import has_gaps, record_consumed
-from mesh.views.wristbands.packed_transactions import PARENT_OF_READ
-from mesh.views.wristbands.payouts import SignedPayout
+from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
+from mesh.payments.views.wristbands.history import TapRecords
+from mesh.payments.views.wristbands.losses import settled_taps, suspense_transactions
+from mesh.payments.views.wristbands.missing_writes import has_gaps, record_consumed
+from mesh.payments.views.wristbands.packed_transactions import PARENT_OF_READ
+from mesh.payments.views.wristbands.payouts import SignedPayout
+from mesh.replication.trust import TrustView
 
 
 class Account(IntEnum):

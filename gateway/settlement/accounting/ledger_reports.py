@@ -29,23 +29,23 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.tables import Tables
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.transaction import Transaction
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
-from mesh.views.lists.staff import cashier_names
-from mesh.views.monitoring.open_bars import OpenBar
-from mesh.views.night.missing_money import sum_missing_sales, sum_unposted_changes, unposted_changes
-from mesh.views.night.provisional import Finality, find_finality
-from mesh.views.night.scope import WHOLE_EVENT, Scope
-from mesh.views.night.shifts import RegisterShift
-from mesh.views.register.sales import product_names
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.caps import CapViolation
-from mesh.views.wristbands.cases import assess_cases, read_tap, status_of
-from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
-from mesh.views.wristbands.losses import TOP_UP_REASONS, LossAccount
-from mesh.views.wristbands.reissues import paid_before_reissue_minor
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.lists.staff import cashier_names
+from mesh.payments.views.monitoring.open_bars import OpenBar
+from mesh.payments.views.night.missing_money import sum_missing_sales, sum_unposted_changes, unposted_changes
+from mesh.payments.views.night.provisional import Finality, find_finality
+from mesh.payments.views.night.scope import WHOLE_EVENT, Scope
+from mesh.payments.views.night.shifts import RegisterShift
+from mesh.payments.views.register.sales import product_names
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.caps import CapViolation
+from mesh.payments.views.wristbands.cases import assess_cases, read_tap, status_of
+from mesh.payments.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
+from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
+from mesh.payments.views.wristbands.reissues import paid_before_reissue_minor
 
 _UNLIMITED: Final = 2**63 - 1
 

@@ -8,27 +8,27 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from gateway.settlement.accounting.logs import MANAGER_KINDS, LedgerLog
-from mesh.core.approval import Approval
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch
 from mesh.core.fork import ForkProof
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.online_check import CheckRequest, CheckResponse, decode_check_response
 from mesh.core.revocation import RevocationStatement
-from mesh.entries.approval_release import APPROVAL_RELEASE
-from mesh.entries.bank_payout import PAYOUT_KINDS
-from mesh.entries.definition import InvalidEntry
-from mesh.entries.sighting import SIGHTING
-from mesh.entries.table import DEFINITIONS
-from mesh.entries.tap_body import AbortBody, decode_taps
-from mesh.entries.tap_validation import TapRejection, ValidTap, read_tap, validate_taps
-from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
-from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError
-from mesh.views.lists.stock import StockMovement, stock_movements
-from mesh.views.wristbands.account import ReimbursementClaim
-from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, decision_claim
-from mesh.views.wristbands.payouts import EntryPosition
+from mesh.payments.entries.approval_release import APPROVAL_RELEASE
+from mesh.payments.entries.bank_payout import PAYOUT_KINDS
+from mesh.payments.entries.definition import InvalidEntry
+from mesh.payments.entries.sighting import SIGHTING
+from mesh.payments.entries.table import DEFINITIONS
+from mesh.payments.entries.tap_body import AbortBody, decode_taps
+from mesh.payments.entries.tap_validation import TapRejection, ValidTap, read_tap, validate_taps
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.approval import Approval
+from mesh.payments.formats.online_check import CheckRequest, CheckResponse, decode_check_response
+from mesh.payments.views.lists.stock import StockMovement, stock_movements
+from mesh.payments.views.wristbands.account import ReimbursementClaim
+from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, decision_claim
+from mesh.payments.views.wristbands.payouts import EntryPosition
 
 _LEDGER_KINDS: Final = frozenset(
     {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE, *MANAGER_KINDS}

@@ -13,25 +13,25 @@ from typing import Final
 
 from gateway.settlement.accounting.ledger import LogContext
 from gateway.settlement.accounting.rows import ForkedRow, HeadRow, LedgerDamaged, LedgerRows, LogRow, RevocationRow
-from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Entry, Position, decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.revocation import RevocationStatement, parse_revocation
-from mesh.entries.catalogue import decode_catalogue
-from mesh.entries.rules import RULES_INITIAL
-from mesh.entries.staff import decode_staff
-from mesh.entries.tap_body import TapBody, decode_tap
-from mesh.entries.tap_validation import author_of
-from mesh.entries.transaction import Transaction
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
+from mesh.payments.entries.catalogue import decode_catalogue
+from mesh.payments.entries.rules import RULES_INITIAL
+from mesh.payments.entries.staff import decode_staff
+from mesh.payments.entries.tap_body import TapBody, decode_tap
+from mesh.payments.entries.tap_validation import author_of
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead
+from mesh.payments.views.config.document import VenueConfigView
+from mesh.payments.views.lists.catalogue import CatalogueView
+from mesh.payments.views.lists.staff import StaffView
+from mesh.payments.views.lists.stock import StockView
 from mesh.replication.trust import TrustView
-from mesh.views.config.document import VenueConfigView
-from mesh.views.lists.catalogue import CatalogueView
-from mesh.views.lists.staff import StaffView
-from mesh.views.lists.stock import StockView
 
 MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
 """The entry kinds that managers publish. They are rare, so the ledger rereads them at every start."""

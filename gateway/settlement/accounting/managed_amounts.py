@@ -18,10 +18,10 @@ from gateway.settlement.accounting.posted_amounts import (
     WristbandHistory,
     wristband_revision,
 )
-from mesh.entries.bank_payout import PayoutMethod
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.views.wristbands.claims import signed_adjustments
-from mesh.views.wristbands.payouts import EntryPosition, PayoutState
+from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutState
 
 BANK_PAYOUT: Final = 0x102
 ADJUSTMENT: Final = 0x103

@@ -1,4 +1,4 @@
-"""Sums the taps that only wristband records show (`mesh.views.wristbands.gap_search`) and no adjustment has posted."""
+"""Sums the taps that only wristband records show (`views.wristbands.gap_search`) and no adjustment has posted."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Final
 
 from gateway.settlement.accounting.results import MissingTaps
 from gateway.settlement.accounting.rows import LedgerRows
-from mesh.entries.transaction import BLANK
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.wristbands.gap_search import find_gaps
-from mesh.views.wristbands.gaps import Gap
-from mesh.views.wristbands.witnesses import WristbandSource
+from mesh.payments.entries.transaction import BLANK
+from mesh.payments.views.wristbands.gap_search import find_gaps
+from mesh.payments.views.wristbands.gaps import Gap
+from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 _NO_OPERATION: Final = -1
 """The operation of no transaction, so that none is ignored."""

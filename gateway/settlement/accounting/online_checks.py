@@ -4,7 +4,7 @@ A check is decided in the transaction that stores the request or the entries tha
 its wristband is recomputed. An unchanged decision keeps its exact bytes. A decision is not updated to SPENT, because
 the reader no longer needs it by then.
 
-A granted approval (:mod:`mesh.core.approval`) is never decided again. It reserves its amount until its tap arrives or
+A granted approval (:mod:`.formats.approval`) is never decided again. It reserves its amount until its tap arrives or
 it is released, which makes it SPENT.
 """
 
@@ -25,19 +25,25 @@ from gateway.settlement.accounting.authorisation import (
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.results import DecidedChecks
 from gateway.settlement.accounting.rows import LedgerRows
-from mesh.core.approval import Approval, parse_approval
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.online_check import WHOLE_WRISTBAND, CheckRequest, CheckResponse, CheckVerdict, verify_check_response
-from mesh.entries.approval_release import APPROVAL_RELEASE
-from mesh.entries.definition import InvalidEntry
-from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX, ENTRY_SEQ_MAX
-from mesh.views.settlement.approvals import is_used
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.decisions import blocking_conflicts
+from mesh.payments.entries.approval_release import APPROVAL_RELEASE
+from mesh.payments.entries.definition import InvalidEntry
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.approval import Approval, parse_approval
+from mesh.payments.formats.online_check import (
+    WHOLE_WRISTBAND,
+    CheckRequest,
+    CheckResponse,
+    CheckVerdict,
+    verify_check_response,
+)
+from mesh.payments.views.settlement.approvals import is_used
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.decisions import blocking_conflicts
 
 
 class OnlineCheckTable:

@@ -7,9 +7,9 @@ from typing import Final
 
 from gateway.settlement.accounting.holdings import LedgerHoldings
 from mesh.core.kinds import Role
-from mesh.views.monitoring.open_bars import OpenBar
-from mesh.views.night.liveness import Liveness
-from mesh.views.night.provisional import WaitReason, find_finality
+from mesh.payments.views.monitoring.open_bars import OpenBar
+from mesh.payments.views.night.liveness import Liveness
+from mesh.payments.views.night.provisional import WaitReason, find_finality
 
 _NO_DEVICE: Final = 0
 """The observer's serial. A ledger does not know its service, which has no heartbeats."""

@@ -24,11 +24,11 @@ from typing import Final, NamedTuple, TypeAlias
 
 from gateway.settlement.accounting import ledger
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.rules import RULES_ACCOUNTS
-from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
-from mesh.views.wristbands.account import ReimbursementClaim
-from mesh.views.wristbands.claims import signed_adjustments
-from mesh.views.wristbands.payouts import EntryPosition
+from mesh.payments.entries.rules import RULES_ACCOUNTS
+from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.payments.views.wristbands.account import ReimbursementClaim
+from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.payments.views.wristbands.payouts import EntryPosition
 
 _Evidence: TypeAlias = Transaction | ReimbursementClaim | ledger.AbortRow | EntryPosition
 

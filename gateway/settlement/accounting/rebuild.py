@@ -16,9 +16,9 @@ from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
-from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.errors import PeerError
-from mesh.views.wristbands.payouts import PayoutsView
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.views.wristbands.payouts import PayoutsView
 
 POSTING_RULES_VERSION: Final = 6
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""

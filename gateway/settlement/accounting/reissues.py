@@ -1,6 +1,6 @@
 """Detects accounts that were reissued to more than one wristband. Online checks report those wristbands as blocked.
 
-The rule is in `mesh.views.wristbands.reissues`. This module supplies its inputs from the ledger.
+The rule is in `mesh.payments.views.wristbands.reissues`. This module supplies its inputs from the ledger.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ from collections.abc import Callable, Collection, Iterable
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.views.wristbands.account import WristbandAccount
-from mesh.views.wristbands.reissues import find_duplicate_reissues, find_predecessors, record_after_reissue
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.reissues import find_duplicate_reissues, find_predecessors, record_after_reissue
 
 
 class ReissueTracker:

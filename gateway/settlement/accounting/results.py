@@ -9,13 +9,13 @@ from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import Account
 from mesh.core.entry import Position
 from mesh.core.kinds import Operation
-from mesh.views.sales.takings import amount_owed
-from mesh.views.wristbands.losses import LossAccount, LossReason
+from mesh.payments.views.sales.takings import amount_owed
+from mesh.payments.views.wristbands.losses import LossAccount, LossReason
 
 
 @dataclass(frozen=True, slots=True)
 class HeadState:
-    """The ledger's data for the acknowledgement of one head (`mesh.core.acknowledgement`)."""
+    """The ledger's data for the acknowledgement of one head (`mesh.payments.formats.acknowledgement`)."""
 
     log_id: bytes
     head: Position

@@ -16,12 +16,12 @@ from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
 from mesh.core.codec import encode
-from mesh.entries.stock import StockKey
-from mesh.entries.transaction import Transaction
 from mesh.errors import StorageError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.lists.stock import StockMovement
-from mesh.views.wristbands.account import ConflictBranches
+from mesh.payments.entries.stock import StockKey
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.lists.stock import StockMovement
+from mesh.payments.views.wristbands.account import ConflictBranches
 
 
 class LedgerDamaged(StorageError):

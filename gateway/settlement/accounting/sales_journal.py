@@ -1,4 +1,4 @@
-"""Reads each register's shifts (:mod:`mesh.views.sales`), one register at a time, from the ledger.
+"""Reads each register's shifts (:mod:`mesh.payments.views.sales`), one register at a time, from the ledger.
 
 The ledger decides which taps are posted, so that the wristband account of every bar matches its venue sales.
 """
@@ -20,12 +20,12 @@ from mesh.core.chain import Fields
 from mesh.core.codec import decode_all_validated
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.fields import KIND
-from mesh.entries.table import validation_error
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.views.night.scope import Scope
-from mesh.views.night.shifts import POSTED_KINDS, RegisterShift, register_shifts
-from mesh.views.sales.log_order import money_logs
+from mesh.payments.entries.fields import KIND
+from mesh.payments.entries.table import validation_error
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.views.night.scope import Scope
+from mesh.payments.views.night.shifts import POSTED_KINDS, RegisterShift, register_shifts
+from mesh.payments.views.sales.log_order import money_logs
 
 _VALIDATED_ON_ARRIVAL: Final = frozenset({Kind.TAP, Kind.SALE})
 _PAGE_ENTRIES: Final = 2000

@@ -4,7 +4,7 @@ Deliveries come from managers' entries. Sales are stored as stock movements in t
 signed sale reduces stock even if its log is untrusted, because the goods were handed out. Shop orders have no entries,
 so rebuilds and backups preserve their rows.
 
-`mesh.views.lists.stock` determines which sales are oversold, independently of arrival order.
+`mesh.payments.views.lists.stock` determines which sales are oversold, independently of arrival order.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from gateway.settlement.accounting.rows import LedgerRows, OrderRow
 from mesh.core.device_name import folded_name
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.stock import StockKey
 from mesh.errors import PeerError
 from mesh.limits import SHOP_ORDERS_MAX
-from mesh.views.lists.catalogue import product_name
-from mesh.views.lists.stock import StockLevel, StockMovement, kept_by_receipt, shortfalls
+from mesh.payments.entries.stock import StockKey
+from mesh.payments.views.lists.catalogue import product_name
+from mesh.payments.views.lists.stock import StockLevel, StockMovement, kept_by_receipt, shortfalls
 
 
 class InvalidShopOrder(PeerError):

@@ -13,19 +13,19 @@ from typing import Final, NamedTuple
 
 from gateway.settlement.accounting.results import DeviceSales
 from mesh.core.certificate import DeviceCertificate
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.till import ClosingTotals
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.nights import find_nights
-from mesh.views.night.shifts import RegisterShift
-from mesh.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal
-from mesh.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
-from mesh.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL
-from mesh.views.sales.journal import JournalRecord
-from mesh.views.sales.postings import LINE_KINDS, Posting, SalesAccount
-from mesh.views.sales.takings import Takings, sum_takings
-from mesh.views.sales.totals import SalesTotal, group_by_hour, postings_of, tally
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.shifts import RegisterShift
+from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal
+from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
+from mesh.payments.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL
+from mesh.payments.views.sales.journal import JournalRecord
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
+from mesh.payments.views.sales.takings import Takings, sum_takings
+from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, postings_of, tally
 
 _WITHOUT_LINES: Final = {
     SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,

@@ -24,12 +24,12 @@ from gateway.settlement.accounting.stock import LedgerStock, ShopOrderRequest
 from gateway.settlement.accounting.usage import heads_that_fit
 from gateway.settlement.accounting.verification import VerificationQueue
 from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
-from mesh.core.acknowledgement_batch import AcknowledgedHead
 from mesh.core.certificate import VenueRoot
 from mesh.core.log_flags import is_decision_log
 from mesh.core.quota import Quotas
 from mesh.errors import PeerError
-from mesh.views.config.document import VenueConfig
+from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead
+from mesh.payments.views.config.document import VenueConfig
 
 
 class VenueLedger:

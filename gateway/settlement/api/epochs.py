@@ -10,16 +10,16 @@ from contextlib import suppress
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement_api import SuccessionRequest
-from mesh.core.acknowledgement import verify_acknowledgement
-from mesh.core.acknowledgement_batch import (
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.errors import PeerError
+from mesh.payments.formats.acknowledgement import verify_acknowledgement
+from mesh.payments.formats.acknowledgement_batch import (
     AcknowledgementBatch,
     BadAcknowledgementBatch,
     batch_of_one,
     verify_acknowledgement_batch,
 )
-from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.succession import verify_succession
-from mesh.errors import PeerError
+from mesh.payments.formats.succession import verify_succession
 
 
 class DuplicateService(PeerError):

@@ -44,17 +44,17 @@ from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.child_process import ChildFailed
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.reports.report import status_report
-from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
-from mesh.core.acknowledgement_batch import AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import verify_signature
-from mesh.core.fiscal_mark import sign_mark
 from mesh.core.kinds import Role
-from mesh.core.online_check import CheckResponse, sign_check_response
 from mesh.core.signing import SignStatement
-from mesh.core.succession import sign_succession
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ACK_QUARANTINED_IDS_MAX, ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.payments.formats.acknowledgement_batch import AcknowledgementBatch, sign_acknowledgement_batch
+from mesh.payments.formats.fiscal_mark import sign_mark
+from mesh.payments.formats.online_check import CheckResponse, sign_check_response
+from mesh.payments.formats.succession import sign_succession
 from mesh.ports import StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 

@@ -16,7 +16,7 @@ from gateway.settlement.postgres.rows import PostgresRows
 from gateway.settlement.postgres.schema import has_ledger
 from gateway.settlement.postgres.transactions import SNAPSHOT
 from gateway.settlement.storage.fiscal_connection import FiscalLease, decode_acks, storage_errors_as_unavailable
-from mesh.core.fiscal_mark import FiscalMark
+from mesh.payments.formats.fiscal_mark import FiscalMark
 
 FISCAL_LEASE: Final = "fiscal"
 _HISTORY: Final = "SELECT extract(epoch FROM pg_postmaster_start_time()) || ' ' || '{schema}.lease'::regclass::oid"

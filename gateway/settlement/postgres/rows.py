@@ -21,12 +21,12 @@ from gateway.settlement.postgres import write_buffer as tables
 from gateway.settlement.postgres.connection import Row, Session
 from gateway.settlement.postgres.range_cache import RangeCache
 from gateway.settlement.postgres.transactions import WriterSession
-from mesh.core.acknowledgement import STORE_EPOCH_BYTES
-from mesh.entries.stock import StockKey
-from mesh.entries.transaction import Transaction
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.lists.stock import StockMovement
-from mesh.views.wristbands.account import ConflictBranches
+from mesh.payments.entries.stock import StockKey
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
+from mesh.payments.views.lists.stock import StockMovement
+from mesh.payments.views.wristbands.account import ConflictBranches
 
 _Key = TypeVar("_Key")
 

@@ -9,8 +9,8 @@ from typing import Final
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.postgres.connection import Session
 from gateway.settlement.storage.database import WrongVenue
-from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.errors import LocalError
+from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 
 SCHEMA_VERSION: Final = 1
 LEDGER_TABLES: Final = (

@@ -10,7 +10,7 @@ from typing import Final
 
 from gateway.settlement.postgres import arrays
 from gateway.settlement.postgres.connection import Row, Session
-from mesh.views.lists.stock import StockMovement
+from mesh.payments.views.lists.stock import StockMovement
 
 COPY_ROWS_MIN: Final = 500
 """From this many rows on, COPY saves more than its two round trips cost."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Mapping
 from typing import TypeAlias
 
-from mesh.formatting.table import format_table
+from mesh.payments.formatting.table import format_table
 
 MoneyFormat: TypeAlias = Callable[[int], str]
 """Formats an amount of minor units."""

@@ -9,8 +9,8 @@ from gateway.settlement.accounting.drawers import register_drawers
 from gateway.settlement.accounting.results import TillCash
 from gateway.settlement.accounting.takings import ShiftTotals, TakingsReport
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
-from mesh.formatting.table import format_section, format_table, join_sections
-from mesh.views.reports.labels import register_labels
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.reports.labels import register_labels
 
 _OPTIONAL_COLUMNS: Final = ("Rounding", "Cash in", "Cash out")
 

@@ -20,17 +20,17 @@ from gateway.settlement.accounting.results import (
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.report import LISTED_MAX
-from mesh.entries.reasons import describe_reason
-from mesh.formatting.labels import operation_label
-from mesh.formatting.table import format_table
 from mesh.limits import ACCUSATIONS_PER_READER_MAX, ENTRY_SEQ_MAX
-from mesh.views.config.document import VenueConfig
-from mesh.views.quota_text import quota_advice, quota_problem
-from mesh.views.reports.labels import LOSS_LABELS
-from mesh.views.wristbands.caps import describe_cap_violation
-from mesh.views.wristbands.cases import case_id
-from mesh.views.wristbands.losses import REASON_TEXTS
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.reasons import describe_reason
+from mesh.payments.formatting.labels import operation_label
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.quota_text import quota_advice, quota_problem
+from mesh.payments.views.reports.labels import LOSS_LABELS
+from mesh.payments.views.wristbands.caps import describe_cap_violation
+from mesh.payments.views.wristbands.cases import case_id
+from mesh.payments.views.wristbands.losses import REASON_TEXTS
+from mesh.payments.views.wristbands.number import wristband_number
 
 _ROWS_MAX: Final = 100
 _QUARANTINE_TEXTS: Final = {BAD_SIGNATURE: "invalid signature", TOO_MANY_CHECKS: "too many online checks"}

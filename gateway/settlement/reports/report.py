@@ -13,11 +13,11 @@ from gateway.settlement.accounting.results import LedgerTotals, PostedConflict
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.takings_report import manager_adjustment_fields
 from mesh.core.certificate import DeviceCertificate
-from mesh.entries.rules import RULES_LATEST
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.wristbands.losses import REASON_TEXTS
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.risk import Risk, assess_event
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.views.wristbands.losses import REASON_TEXTS
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.risk import Risk, assess_event
 
 LISTED_MAX: Final = 1000
 """The maximum length of a report's lists of wristbands, conflicts, untrusted logs and quarantined entries."""

@@ -19,14 +19,14 @@ from gateway.settlement.reports.drawer_report import drawer_lines
 from gateway.settlement.reports.report import LISTED_MAX, total_risk
 from gateway.settlement.reports.takings_report import NO_DEVICE, REFUNDS_NOTE, adjustment_lines, deposit_lines
 from mesh.core.certificate import DeviceCertificate
-from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.shell.service.status_text import format_duration
-from mesh.views.config.document import VenueConfig
-from mesh.views.register.sales import format_plain_amount
-from mesh.views.reports.labels import register_labels
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.risk import Risk
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.service.status_text import format_duration
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.reports.labels import register_labels
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.risk import Risk
 
 _BALANCES_SHOWN: Final = 5
 _NO_CONTACTS: Final[Mapping[int, int]] = MappingProxyType({})

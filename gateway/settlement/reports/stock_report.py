@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from gateway.settlement.accounting.stock import ProductStock
-from mesh.core.csv_export import NameCell
-from mesh.formatting.table import format_table, join_sections
+from mesh.payments.formats.csv_export import NameCell
+from mesh.payments.formatting.table import format_table, join_sections
 
 _OVERSOLD_LISTED_MAX: Final = 5
 

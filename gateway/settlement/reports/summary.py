@@ -14,17 +14,17 @@ from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import total_risk
-from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.config.document import VenueConfig
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.provisional import Finality, find_finality
-from mesh.views.night.report import NightReport
-from mesh.views.night.wristbands import TapReader, WristbandFindings
-from mesh.views.sales.takings import sum_takings
-from mesh.views.wristbands.losses import LossAccount
-from mesh.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.provisional import Finality, find_finality
+from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.wristbands import TapReader, WristbandFindings
+from mesh.payments.views.sales.takings import sum_takings
+from mesh.payments.views.wristbands.losses import LossAccount
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from gateway.settlement.reports.summary import ClosingSummary
-from mesh.formatting.table import format_section, format_table, join_sections
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.night.remedies import at_office
+from mesh.payments.views.register.sales import format_plain_amount
 from mesh.remedies import SettleMissingTaps, advise
-from mesh.views.night.remedies import at_office
-from mesh.views.register.sales import format_plain_amount
 
 
 def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:

@@ -18,21 +18,21 @@ from gateway.settlement.reports import takings_report
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_source, source_options
-from mesh.core.csv_export import encode_csv
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.formatting.labels import format_local_minute
-from mesh.formatting.table import join_sections
+from mesh.payments.formats.csv_export import encode_csv
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.formatting.table import join_sections
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.lists.staff import cashier_names
+from mesh.payments.views.night.holdings import Holdings, LogExtents
+from mesh.payments.views.night.provisional import Finality, find_finality
+from mesh.payments.views.night.scope import Scope, find_scope
+from mesh.payments.views.night.shifts import stored_shifts
+from mesh.payments.views.register.sales import format_plain_amount, product_names
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.views.config.document import VenueConfig
-from mesh.views.lists.staff import cashier_names
-from mesh.views.night.holdings import Holdings, LogExtents
-from mesh.views.night.provisional import Finality, find_finality
-from mesh.views.night.scope import Scope, find_scope
-from mesh.views.night.shifts import stored_shifts
-from mesh.views.register.sales import format_plain_amount, product_names
 
 
 @dataclass(frozen=True, slots=True)

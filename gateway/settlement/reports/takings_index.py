@@ -28,23 +28,23 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import SELLING, Kind
-from mesh.entries.fields import BODY, KIND, LOG_ID, SEQ
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.stock import StockKey
-from mesh.entries.supplement import SUPPLEMENT_KINDS
-from mesh.entries.tap_body import peek_tap
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.scope import NightIndex
-from mesh.views.night.shifts import journal_entries
-from mesh.views.register.day import CashierTotal, sum_receipts
-from mesh.views.register.sales import ProductNameLookup
-from mesh.views.sales.journal import Journal, JournalRecord, post_shifts
-from mesh.views.sales.log_order import money_logs_by_id
-from mesh.views.sales.postings import LINE_KINDS, Posting, SalesAccount
-from mesh.views.sales.sale_reader import read_sale
-from mesh.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
-from mesh.views.sales.totals import SalesTotal, group_by_hour, tally
+from mesh.payments.entries.fields import BODY, KIND, LOG_ID, SEQ
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.stock import StockKey
+from mesh.payments.entries.supplement import SUPPLEMENT_KINDS
+from mesh.payments.entries.tap_body import peek_tap
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.scope import NightIndex
+from mesh.payments.views.night.shifts import journal_entries
+from mesh.payments.views.register.day import CashierTotal, sum_receipts
+from mesh.payments.views.register.sales import ProductNameLookup
+from mesh.payments.views.sales.journal import Journal, JournalRecord, post_shifts
+from mesh.payments.views.sales.log_order import money_logs_by_id
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
+from mesh.payments.views.sales.sale_reader import read_sale
+from mesh.payments.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
+from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, tally
 
 _FORMAT: Final = 3
 """Raise this whenever the sales model or the layout of the files changes."""
@@ -55,7 +55,7 @@ _HOUR_MS: Final = 60 * _MINUTE_MS
 _DESCRIBES_NEXT_ENTRY: Final = frozenset({*SUPPLEMENT_KINDS, Kind.ADJUSTMENT})
 
 _Unposted: TypeAlias = Mapping[bytes, Mapping[bytes, int]]
-"""See :class:`mesh.views.night.wristbands.WristbandFindings`."""
+"""See :class:`mesh.payments.views.night.wristbands.WristbandFindings`."""
 _Line: TypeAlias = tuple[int, int, bytes, int, int | None]
 """(night, account, price list, product, VAT rate)."""
 

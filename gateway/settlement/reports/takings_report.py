@@ -10,24 +10,24 @@ from typing import Final
 
 from gateway.settlement.accounting.takings import ProductTotals, TakingsReport
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
-from mesh.core.csv_export import NameCell
-from mesh.core.currency import Currency
-from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.formatting.sales_table import format_sales
-from mesh.formatting.table import format_section, join_sections
-from mesh.views.config.document import VenueConfig
-from mesh.views.lists.staff import cashier_label
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.missing_money import unposted_changes
-from mesh.views.night.wristbands import TapReader, examine_wristbands
-from mesh.views.register.day import AdjustmentGroup
-from mesh.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
-from mesh.views.register.z_report import CREDIT_LABELS
-from mesh.views.reports.labels import product_title, rate_title, register_labels
-from mesh.views.sales.takings import Takings, sum_takings
-from mesh.views.sales.totals import SalesTotal
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.formats.csv_export import NameCell
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.sales_table import format_sales
+from mesh.payments.formatting.table import format_section, join_sections
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.lists.staff import cashier_label
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.missing_money import unposted_changes
+from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
+from mesh.payments.views.register.day import AdjustmentGroup
+from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
+from mesh.payments.views.register.z_report import CREDIT_LABELS
+from mesh.payments.views.reports.labels import product_title, rate_title, register_labels
+from mesh.payments.views.sales.takings import Takings, sum_takings
+from mesh.payments.views.sales.totals import SalesTotal
+from mesh.payments.views.wristbands.number import wristband_number
 
 _COLUMNS: Final = ("device", "hour", "sales", "sold", "given back", "to be paid", "put on wristbands", "paid out")
 _EXTRA_COLUMNS: Final = ("deposits charged", "deposits returned", "tips", "rounding", "top-ups by card")

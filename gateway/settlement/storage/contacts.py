@@ -15,7 +15,7 @@ from typing import Final, NoReturn
 import trio
 
 from mesh.errors import LocalError
-from mesh.shell.service.notice_text import unix_ms
+from mesh.payments.service.notice_text import unix_ms
 from mesh.shell.system.files import read_file, replace_advisory_file
 
 CONTACTS_FILE: Final = "contacts.json"

@@ -19,8 +19,8 @@ from urllib.parse import quote
 import apsw
 
 from gateway.settlement.accounting.rows import LedgerDamaged
-from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.errors import LocalError, StorageError
+from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.shell.system.wal import checkpoint_wal
 
 DATABASE_FILE: Final = "settlement.db"

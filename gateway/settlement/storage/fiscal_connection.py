@@ -19,9 +19,9 @@ import apsw
 
 from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable
 from gateway.settlement.storage.database import BUSY_MS, select
-from mesh.core.acknowledgement import STORE_EPOCH_BYTES
-from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.errors import PeerError, StorageError
+from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
+from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
 
 FISCAL_ACKS_FILE: Final = "fiscal-marks.db"
 _SCHEMA: Final = """

@@ -5,9 +5,13 @@ from __future__ import annotations
 from gateway.forwarding.batch_schedule import BatchSchedule
 from mesh.bench.authors import Author, OpenLog
 from mesh.bench.festival.journal import Journal
-from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.kinds import Kind, Lane
 from mesh.limits import ACK_BATCH_INTERVAL_S
+from mesh.payments.formats.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    sign_acknowledgement_batch,
+)
 from mesh.shell.identity.signers import LogSigner
 
 

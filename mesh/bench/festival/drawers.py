@@ -9,7 +9,7 @@ from typing import Final
 from mesh.bench.authors import Author
 from mesh.bench.festival.journal import Journal
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
 
 FLOAT_MINOR: Final = 20_000
 

@@ -33,11 +33,11 @@ from mesh.bench.festival.venue import Venue, create_festival_venue
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
-from mesh.entries.end import end_bodies
-from mesh.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.rules import RULES_LATEST, encode_rules
 from mesh.limits import UPSTREAM_POLL_S
+from mesh.payments.entries.end import end_bodies
+from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.rules import RULES_LATEST, encode_rules
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.chips.image import blank_image, save_image

@@ -22,15 +22,15 @@ from mesh.bench.festival.programs import ANY_PORT, InvalidMeasurement, Program, 
 from mesh.bench.festival.table import Figures
 from mesh.bench.festival.trading import Trading
 from mesh.bench.festival.venue import Venue, enrol_new_registers
-from mesh.core.access_code import access_code
 from mesh.core.chain import encode_batch
 from mesh.demo.event import LOOPBACK
 from mesh.office.manager import open_manager
 from mesh.office.state import OfficeState
+from mesh.payments.formats.access_code import access_code
+from mesh.payments.service.notice_text import unix_ms
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.system.files import write_new_file
-from mesh.views.wristbands.number import wristband_number
 
 REQUESTS_PER_S: Final = 100
 _CLAIM_EVERY: Final = 10

@@ -11,8 +11,8 @@ from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.layout import MAIN_ZONE
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.quota import Usage, quota_of
-from mesh.device.heartbeat_schedule import HeartbeatSchedule
-from mesh.entries.heartbeat import Heartbeat, PeerLink, UplinkState
+from mesh.payments.device.heartbeat_schedule import HeartbeatSchedule
+from mesh.payments.entries.heartbeat import Heartbeat, PeerLink, UplinkState
 
 _PEERS: Final = 5
 

@@ -35,7 +35,7 @@ from mesh.bench.festival.table import Figures
 from mesh.bench.festival.venue import enrol_peer
 from mesh.core.entry import decode_entry, verify_signature
 from mesh.core.kinds import Kind
-from mesh.entries.latency_body import Distribution, Measure, decode_latency
+from mesh.payments.entries.latency_body import Distribution, Measure, decode_latency
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 

@@ -17,11 +17,11 @@ from mesh.bench.festival.layout import DeviceName, FestivalDirectory
 from mesh.bench.festival.trading import Trading, Wristband
 from mesh.bench.festival.venue import Venue, enrol_new_registers
 from mesh.core.entry import decode_entry
-from mesh.device.heartbeat_schedule import VENUE_INTERVAL_S, steady_interval_s
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.limits import ACK_BATCH_INTERVAL_S
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.device.heartbeat_schedule import VENUE_INTERVAL_S, steady_interval_s
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.running.device import Device, open_device
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 
 AVERAGE_SALES_PER_S: Final = 3

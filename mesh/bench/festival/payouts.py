@@ -23,11 +23,11 @@ from mesh.core.text import format_count
 from mesh.demo.event import LOOPBACK
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.registry_recovery import confirm_moved
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.payable import assess_payable
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import open_holdings
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.views.night.nights import current_night, find_nights
-from mesh.views.payable import assess_payable
 
 SALES_PER_CLAIM: Final = 10
 _PAYER: Final = ("--name", "Riverside", "--iban", "DE89370400440532013000")

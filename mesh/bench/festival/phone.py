@@ -16,7 +16,7 @@ from mesh.bench.festival.programs import ANY_PORT, TIMEOUT_S, InvalidMeasurement
 from mesh.bench.festival.stores import append_tail
 from mesh.bench.festival.table import Figures
 from mesh.demo.event import LOOPBACK
-from mesh.entries.courier_pickup import PHONE_ID_BYTES
+from mesh.payments.entries.courier_pickup import PHONE_ID_BYTES
 
 
 async def measure_phone(directory: FestivalDirectory) -> Figures:

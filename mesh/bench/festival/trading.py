@@ -11,16 +11,16 @@ from mesh.bench.festival.drawers import Drawers
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.venue import CUP, PRODUCTS, Venue
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.core.wristband_id import card_id
-from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import NONCE_BYTES, ON_SITE, LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
-from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody
-from mesh.entries.wristband_record import NO_PARENT, RECORD_SIGNATURE_DOMAIN, WristbandRecord, record_hash
 from mesh.limits import LATENCY_ENTRY_S_MAX, LATENCY_TAPS_PER_ENTRY
-from mesh.views.register.vat import net_amounts
-from mesh.views.register.voucher_number import make_voucher_number
-from mesh.views.wristbands.evidence import make_proof
+from mesh.payments.entries.latency_body import Measure, TapTimes, summarise_taps
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import NONCE_BYTES, ON_SITE, LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
+from mesh.payments.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody
+from mesh.payments.entries.wristband_record import NO_PARENT, RECORD_SIGNATURE_DOMAIN, WristbandRecord, record_hash
+from mesh.payments.formats.wristband_id import card_id
+from mesh.payments.views.register.vat import net_amounts
+from mesh.payments.views.register.voucher_number import make_voucher_number
+from mesh.payments.views.wristbands.evidence import make_proof
 from reader.chips.image import blank_image
 from reader.payments.refunds import negate_line
 

@@ -12,10 +12,13 @@ from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, DeviceName, Festival
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.office.manager import open_manager
 from mesh.office.venue import accept_response, create_venue, repeat_response
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.running.device import Device
+from mesh.payments.service.settings import SETTINGS_FILE
+from mesh.payments.views.config.automerge_document import ConfigFields
+from mesh.payments.views.config.document import VenueConfig
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import (
@@ -29,9 +32,6 @@ from mesh.shell.identity.keys import (
     read_device_certificates,
     write_certificate,
 )
-from mesh.shell.service.settings import SETTINGS_FILE
-from mesh.views.config.automerge_document import ConfigFields
-from mesh.views.config.document import VenueConfig
 
 PRODUCTS: Final = tuple(
     Product(number, f"Drink {number}", "Drinks", 300 + 10 * number, 2000) for number in range(1, 41)

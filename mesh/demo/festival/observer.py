@@ -12,14 +12,14 @@ from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, ZONES, directory_of
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import TapmeshError
-from mesh.shell.devices.own_revocation import REVOKED_CODE
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.running.own_revocation import REVOKED_CODE
+from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
-from mesh.views.monitoring.money_at_risk import sum_money_at_risk
 
 _STATUS_S_MAX: Final = 5.0
 

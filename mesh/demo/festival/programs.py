@@ -11,12 +11,12 @@ from urllib.parse import urlsplit
 
 import trio
 
-from mesh.core.access_code import access_link
 from mesh.demo.acts import LOOPBACK_OPTIONS
 from mesh.demo.event import LOOPBACK, free_udp_ports
 from mesh.demo.festival.network import GUEST_PAGE, Network, Ports
 from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, LINKS, OFFICE, REGISTERS, TILL, ZONES, directory_of
 from mesh.demo.processes import ChildProcess, ProcessGroup, event, run
+from mesh.payments.formats.access_code import access_link
 
 DASHBOARD: Final = "Dashboard"
 _ANY_PORT: Final = f"{LOOPBACK}:0"

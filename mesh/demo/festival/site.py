@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 
 import trio
 
-from mesh.core.csv_export import encode_csv
 from mesh.core.kinds import Role
 from mesh.demo.event import CURRENCY, NORTH, PER_TAP_CAP, SOUTH, enrol_devices, load_devices
 from mesh.office.list_import import import_delivery, import_prices
@@ -18,6 +17,7 @@ from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.traders.actions import assign
 from mesh.office.traders.office import at_office
 from mesh.office.venue import create_venue, read_config
+from mesh.payments.formats.csv_export import encode_csv
 
 TILL: Final = "Till"
 MAIN_BAR: Final = "Main Bar"

@@ -10,7 +10,7 @@ from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Case, Festival, Resend
 from mesh.demo.festival.guide import STEPS
 from mesh.demo.festival.site import COURIER, LEDGER, LINKS, VISITOR_TICKET, ZONES
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.number import wristband_number
 
 _LATEST_PAYMENTS: Final = 8
 _OUTCOMES: Final = {

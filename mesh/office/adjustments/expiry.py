@@ -7,21 +7,21 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.messages import join
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjust, make_plan
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.guest_page import page_errors
 from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_config
 from mesh.office.payouts.selection import Decision, StoredClaim
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.payable import assess_payable
+from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
+from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.number import find_wristband
 from mesh.remedies import SettleMissingTaps, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.views.night.holdings import Holdings
-from mesh.views.payable import assess_payable
-from mesh.views.unfinished_top_ups import unfinished_top_ups
-from mesh.views.wristbands.adjustments import expired_minor
-from mesh.views.wristbands.number import find_wristband
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
 """A wristband has one expiry, whichever office signs it."""

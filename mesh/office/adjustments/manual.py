@@ -8,19 +8,19 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import SELLING
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjustment_id, make_plan
 from mesh.office.payouts.planning import entry_reader, event_config
 from mesh.office.sign_off import check_reason
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import find_registers
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.scope import select_night
+from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
+from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.remedies import SettleMissingTaps, ShowCase, option
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import current_night, find_nights
-from mesh.views.night.scope import select_night
-from mesh.views.payable import HOLD_TEXTS, assess_payable
-from mesh.views.wristbands.number import find_wristband, wristband_number
 
 _REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 

@@ -9,22 +9,22 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.text import format_list
-from mesh.entries.night_mark import SignOffType
-from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.running.device import Device
+from mesh.payments.views.adjusting import Doubt, TapSearch, Verdict
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.scope import select_night
+from mesh.payments.views.unfinished_top_ups import listed_top_ups
+from mesh.payments.views.wristbands.gap_split import CountAs
+from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
-from mesh.shell.devices.device import Device
-from mesh.views.adjusting import Doubt, TapSearch, Verdict
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import find_nights
-from mesh.views.night.scope import select_night
-from mesh.views.unfinished_top_ups import listed_top_ups
-from mesh.views.wristbands.gap_split import CountAs
-from mesh.views.wristbands.number import find_wristband, wristband_number
 
 _NAMED_MAX: Final = 20
 _MAY_BE_REPLACEMENTS: Final = advise(

@@ -9,19 +9,19 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind
-from mesh.entries.manager_adjustment import ManagerAdjustment
-from mesh.entries.rules import RULES_ADJUSTMENTS
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.adjusting import UnpostedTaps
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.reports.labels import register_labels
+from mesh.payments.views.wristbands.adjustments import superseding
+from mesh.payments.views.wristbands.resolution import require_decision_rules
 from mesh.remedies import Refusal
-from mesh.views.adjusting import UnpostedTaps
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.holdings import Holdings
-from mesh.views.reports.labels import register_labels
-from mesh.views.wristbands.adjustments import superseding
-from mesh.views.wristbands.resolution import require_decision_rules
 
 _ID_CHARS: Final = 12
 

@@ -8,19 +8,19 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from mesh.core.approval import Approval
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.bank_payout import PAYOUT_KINDS, decode_payout_body, payout_wristbands
-from mesh.entries.reimbursement import decode_reimbursement
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.office.cutoff.history import DeviceHistory, HistoryEntry
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.claims import MANAGER_CLAIM_KINDS, decode_manager_claim
-from mesh.views.wristbands.decisions import blocking_conflicts
+from mesh.payments.entries.bank_payout import PAYOUT_KINDS, decode_payout_body, payout_wristbands
+from mesh.payments.entries.reimbursement import decode_reimbursement
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.approval import Approval
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, decode_manager_claim
+from mesh.payments.views.wristbands.decisions import blocking_conflicts
 
 
 @dataclass(frozen=True, slots=True)

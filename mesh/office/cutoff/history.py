@@ -11,10 +11,10 @@ from mesh.core.chain import Genesis, KnownHead
 from mesh.core.entry import NO_PREV, Position, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import is_acknowledgement_log
-from mesh.entries.end import decode_end
-from mesh.entries.night import decode_close
 from mesh.errors import PeerError
-from mesh.views.device_views import DeviceViews
+from mesh.payments.entries.end import decode_end
+from mesh.payments.entries.night import decode_close
+from mesh.payments.views.device_views import DeviceViews
 
 CLOSING_KINDS: Final = frozenset({Kind.CLOSE, Kind.END})
 CLOCK_TOLERANCE_MS: Final = 60_000

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Kind
-from mesh.entries.card_refund import RefundState, decode_card_refund
-from mesh.entries.supplement import SUPPLEMENT_KINDS
 from mesh.errors import PeerError
 from mesh.office.cutoff.history import CLOCK_TOLERANCE_MS, DeviceHistory, HistoryEntry, LogHistory
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset
+from mesh.payments.entries.card_refund import RefundState, decode_card_refund
+from mesh.payments.entries.supplement import SUPPLEMENT_KINDS
 
 _PREFIX_DIGITS: Final = 12
 

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from typing import Final
 
-from mesh.core.csv_export import NameCell, encode_csv
-from mesh.core.currency import Currency
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer
 from mesh.office.payouts.sepa_text import to_sepa_text
-from mesh.views.register.sales import format_plain_amount
+from mesh.payments.formats.csv_export import NameCell, encode_csv
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.register.sales import format_plain_amount
 
 SEPA_CURRENCY: Final = "EUR"
 CSV_COLUMNS: Final = ("payment_id", "name", "account", "bic", "country", "address", "amount", "currency", "reference")

@@ -17,10 +17,10 @@ from nacl.signing import SigningKey
 
 from mesh.core.bundle_key import seal_for
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.online_check import CARD_BYTES
 from mesh.errors import PeerError
 from mesh.limits import SEALED_CLAIM_BYTES_MAX, TIME_MS_MAX
 from mesh.office.payouts.payee import BadPayee, Payee, parse_email, parse_payee
+from mesh.payments.formats.online_check import CARD_BYTES
 
 CLAIM_ID_BYTES: Final = 16
 SEED_BYTES: Final = 32

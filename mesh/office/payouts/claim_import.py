@@ -13,18 +13,18 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
-from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.errors import LocalError
 from mesh.limits import WRISTBAND_ROWS_MAX
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.holder_columns import HOLDER, find_holder_columns
 from mesh.office.payouts.payee import BadPayee, Payee, find_fault, parse_email, parse_payee
-from mesh.spreadsheets.columns import words_of
-from mesh.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
-from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, is_decorated, is_remark, lone_text, total_subject
-from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
-from mesh.views.wristbands.number import DIGITS
+from mesh.office.spreadsheets.columns import words_of
+from mesh.office.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
+from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, is_decorated, is_remark, lone_text, total_subject
+from mesh.office.spreadsheets.sheet import Sheet, find_table, format_problems
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+from mesh.payments.views.wristbands.number import DIGITS
 
 _COLUMNS: Final = ("wristband", HOLDER, "iban")
 _OPTIONAL_COLUMNS: Final = ("account number", "bic", "address", "donation", "attempt", "email")

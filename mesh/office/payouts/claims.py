@@ -9,7 +9,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from mesh.core.currency import Currency
 from mesh.office.payouts.claim import SEED_BYTES, BadClaim, Claim, seal_claim
 from mesh.office.payouts.claim_import import WristbandIndex, read_claims
 from mesh.office.payouts.claim_store import ClaimStore, open_claim_store
@@ -22,15 +21,16 @@ from mesh.office.payouts.payer import Payer, make_payer
 from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims, destination
+from mesh.office.spreadsheets.grid import Note
+from mesh.payments.formats.currency import Currency
+from mesh.payments.service.night import open_holdings
+from mesh.payments.service.notice_text import unix_ms
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.number import find_wristband, wristband_number
+from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.remedies import ListClaims, SetGuestPage, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import open_holdings
-from mesh.shell.service.notice_text import unix_ms
-from mesh.spreadsheets.grid import Note
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.number import find_wristband, wristband_number
-from mesh.views.wristbands.payouts import PayoutState
 
 _Review = Callable[[Claim], None]
 

@@ -6,14 +6,14 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from mesh.core.access_code import normalise_printed_code
 from mesh.errors import LocalError
 from mesh.limits import WRISTBAND_ROWS_MAX
-from mesh.spreadsheets.grid import BadSheet, Note
-from mesh.spreadsheets.number_format import SPREADSHEET_DIGITS
-from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
-from mesh.spreadsheets.sheet import Sheet, find_table, format_problems
-from mesh.spreadsheets.values import is_shortened_number
+from mesh.office.spreadsheets.grid import BadSheet, Note
+from mesh.office.spreadsheets.number_format import SPREADSHEET_DIGITS
+from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
+from mesh.office.spreadsheets.sheet import Sheet, find_table, format_problems
+from mesh.office.spreadsheets.values import is_shortened_number
+from mesh.payments.formats.access_code import normalise_printed_code
 
 _COLUMNS: Final = ("uid", "code")
 _UID_BYTES: Final = 7

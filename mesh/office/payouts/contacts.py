@@ -8,8 +8,8 @@ from typing import NamedTuple
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.planning import REASON_TEXTS, entry_reader, plan_run
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
-from mesh.views.night.holdings import Holdings
-from mesh.views.payable import assess_payable
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.payable import assess_payable
 
 
 class Contact(NamedTuple):

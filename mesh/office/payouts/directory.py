@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Role
-from mesh.entries.bank_payout import ID_BYTES
 from mesh.errors import LocalError
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.claim_store import ClaimStore
@@ -29,13 +28,14 @@ from mesh.office.payouts.procedure import Entries, Export, Heads, export_runs, s
 from mesh.office.payouts.release import Exporter, ExportOptions
 from mesh.office.payouts.run_limits import RunLimits, apply_limits
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_run
+from mesh.payments.entries.bank_payout import ID_BYTES
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, open_authority
 from mesh.shell.identity.restore_detection import birth_time, was_copied
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.files import create_file, write_new_file
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.payouts import PayoutState
 
 
 class LedgerOrigin(NamedTuple):

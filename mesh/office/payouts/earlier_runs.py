@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.entries.bank_payout import PayoutMethod
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id
+from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.remedies import option
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.payouts import PayoutState
 
 NO_RUNS: Final = "none"
 _LOAD_ADVICE: Final = (

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from mesh.spreadsheets.columns import match_columns, words_of
-from mesh.spreadsheets.grid import BadSheet, cell_at, quoted
-from mesh.spreadsheets.sheet import Sheet
+from mesh.office.spreadsheets.columns import match_columns, words_of
+from mesh.office.spreadsheets.grid import BadSheet, cell_at, quoted
+from mesh.office.spreadsheets.sheet import Sheet
 
 HOLDER: Final = "account holder"
 _NAME: Final = re.compile(r"namen?\b|naam\b|tussenvoegsel|\b(?:(?:pre)?nom|(?:cog)?nome|nombre|apellidos?)\b")

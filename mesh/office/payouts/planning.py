@@ -10,29 +10,29 @@ from enum import StrEnum
 from functools import partial
 from typing import Final, TypeAlias
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane
 from mesh.core.text import format_list
-from mesh.entries.bank_payout import PayoutMethod
-from mesh.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
 from mesh.office.payouts.bank_files import SEPA_CURRENCY
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.payee import find_fault
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.office.traders.gap_nights import assign_nights
+from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.adjusting import Doubt, TapSearch
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.missing_taps import ReadEntry
+from mesh.payments.views.night.completeness import awaited_devices, measure_nights
+from mesh.payments.views.night.holdings import Holdings, has_ledger
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
+from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
+from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.replacements import overcharged_minor
 from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
-from mesh.views.adjusting import Doubt, TapSearch
-from mesh.views.config.document import VenueConfig
-from mesh.views.device_views import DeviceViews
-from mesh.views.missing_taps import ReadEntry
-from mesh.views.night.completeness import awaited_devices, measure_nights
-from mesh.views.night.holdings import Holdings, has_ledger
-from mesh.views.night.nights import find_nights
-from mesh.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
-from mesh.views.unfinished_top_ups import unfinished_top_ups
-from mesh.views.wristbands.adjustments import expired_minor
-from mesh.views.wristbands.replacements import overcharged_minor
 
 _NAMES_SHOWN_MAX: Final = 10
 

@@ -9,9 +9,6 @@ from pathlib import Path
 
 import trio
 
-from mesh.core.access_code import printed_code_digest
-from mesh.core.wristband_id import KEYED_SERIAL, card_id
-from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.errors import LocalError
 from mesh.messages import message_of
 from mesh.office.payouts.claims import open_claims, open_with_views
@@ -20,8 +17,11 @@ from mesh.office.payouts.code_strength import require_unguessable
 from mesh.office.payouts.guest_page import CODES, GuestPageError, load_access_key, page_errors
 from mesh.office.payouts.planning import event_config
 from mesh.office.settings import SettingsChange, change_settings
-from mesh.spreadsheets.grid import Note
-from mesh.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
+from mesh.office.spreadsheets.grid import Note
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+from mesh.payments.formats.access_code import printed_code_digest
+from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
+from mesh.payments.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
 
 
 @dataclass(frozen=True, slots=True)

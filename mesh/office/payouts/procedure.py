@@ -14,19 +14,19 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final, Protocol, TypeAlias
 
-from mesh.core.currency import Currency
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind
-from mesh.entries.bank_payout import PayoutMethod, PayoutRelease, PayoutReversal, ReversalReason
 from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.planning import HeldBack, Plan, entry_reader, event_config, signing_obstacle
 from mesh.office.payouts.release import BankFiles, Exporter
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id, select_run
+from mesh.payments.entries.bank_payout import PayoutMethod, PayoutRelease, PayoutReversal, ReversalReason
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.remedies import CancelRun, SignRun, option
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.holdings import Holdings
-from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""

@@ -11,7 +11,6 @@ from datetime import date
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.entries.bank_payout import TERMS_BYTES_MAX, BankPayout, PayoutMethod, PayoutRef, PayoutRelease, split_release
 from mesh.errors import PeerError
 from mesh.office.payouts.bank_files import Transfer, encode_pain001, encode_transfers_csv
 from mesh.office.payouts.claim import without_corrected
@@ -22,12 +21,20 @@ from mesh.office.payouts.payer import Payer, require_complete
 from mesh.office.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config, payee_holds
 from mesh.office.payouts.runs import FILE_METHODS, PayoutRefused, Run, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
+from mesh.payments.entries.bank_payout import (
+    TERMS_BYTES_MAX,
+    BankPayout,
+    PayoutMethod,
+    PayoutRef,
+    PayoutRelease,
+    split_release,
+)
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.payable import release_holds, released_rivals
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.remedies import FetchClaims, SetPayer, option
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.holdings import Holdings
-from mesh.views.payable import release_holds, released_rivals
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.payouts import PayoutState, SignedPayout
 
 _TERMS_VERSION: Final = 2
 _DAYS_AHEAD_USUAL: Final = 15

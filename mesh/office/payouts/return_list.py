@@ -13,13 +13,13 @@ from typing import Final
 
 from mesh.errors import LocalError
 from mesh.office.payouts.bank_files import CSV_COLUMNS
-from mesh.spreadsheets.columns import words_of
-from mesh.spreadsheets.encoding import decode_list
-from mesh.spreadsheets.grid import BadSheet, Grid, Note, filled_rows, ignore_note
-from mesh.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
-from mesh.spreadsheets.sheet import find_table, format_problems
-from mesh.spreadsheets.values import parse_number
-from mesh.spreadsheets.workbook import is_workbook
+from mesh.office.spreadsheets.columns import words_of
+from mesh.office.spreadsheets.encoding import decode_list
+from mesh.office.spreadsheets.grid import BadSheet, Grid, Note, filled_rows, ignore_note
+from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
+from mesh.office.spreadsheets.sheet import find_table, format_problems
+from mesh.office.spreadsheets.values import parse_number
+from mesh.office.spreadsheets.workbook import is_workbook
 
 _COLUMNS: Final = ("payment id",)
 _PAYMENT_ID: Final = re.compile(r"(?<![0-9a-f])[0-9a-f]{32}(?![0-9a-f])", re.IGNORECASE)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from mesh.core.currency import Currency
-from mesh.entries.bank_payout import PayoutMethod
 from mesh.errors import LocalError
 from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.payouts.planning import ClaimHold, HeldBack, Payment, Plan
+from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.formats.currency import Currency
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from mesh.office.payouts.claim import Claim, without_corrected
-from mesh.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 
 class Decision(StrEnum):

@@ -3,7 +3,7 @@
 The genuine wristband is tapped at time 0. The clone, which still has the previous record, is presented at another
 reader after `pace` (same zone) or `travel` (different zone). Both readers are drawn uniformly.
 
-As in `mesh.views.wristbands.view`, a reader declines:
+As in `mesh.payments.views.wristbands.view`, a reader declines:
 
 * the clone's first tap if it knows the genuine tap, which consumed the same record;
 * the second tap on the same condition, because the genuine tap consumed the record's parent;

@@ -7,8 +7,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from mesh.core.currency import BadAmount, Currency, currency_of
-from mesh.core.offline_limits import ConfiguredLimits
 from mesh.office.planning.plan import (
     ANYWHERE,
     BadPlan,
@@ -20,6 +18,8 @@ from mesh.office.planning.plan import (
     VenuePlan,
     parse_length,
 )
+from mesh.payments.formats.currency import BadAmount, Currency, currency_of
+from mesh.payments.formats.offline_limits import ConfiguredLimits
 
 STAY_S: Final = 60.0
 NOTHING: Final = "none"

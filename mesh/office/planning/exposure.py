@@ -19,7 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits, OfflineLimits
+from mesh.payments.formats.offline_limits import DEFAULT_LIMITS, ConfiguredLimits, OfflineLimits
 
 
 class ExposureFactor(Enum):

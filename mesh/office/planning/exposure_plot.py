@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from mesh.core.currency import Currency
 from mesh.office.planning.exposure import CloneExposure
 from mesh.office.planning.plot import AXIS_COLUMNS, COLUMNS_MAX, ROWS, TICK_COLUMNS, write_svg
+from mesh.payments.formats.currency import Currency
 
 _STEPS: Final = 240
 _STYLES: Final = (("z", "cyan", "#0277bd"), ("r", "magenta", "#ad1457"))

@@ -10,12 +10,12 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
-from mesh.core.currency import Currency
 from mesh.office.planning.exposure import LIMITS, CloneExposure, ExposureFactor, HalvingResult
 from mesh.office.planning.exposure_plot import terminal_plot
 from mesh.office.planning.plan import format_length
 from mesh.office.planning.report import format_amount, new_table, print_plot_and_text
 from mesh.office.planning.stolen import CashSource, StolenDeviceExposure
+from mesh.payments.formats.currency import Currency
 from mesh.remedies import advise, option
 
 FORMAT: Final = "tapmesh-exposure/1"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from mesh.views.membership.chip_keys import KeySettings
+from mesh.payments.views.membership.chip_keys import KeySettings
 
 _OFF: Final = (
     "Keyed wristbands are off, so a phone can read, roll back or erase an unkeyed NTAG 424 DNA, and a copy pays until "

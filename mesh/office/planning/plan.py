@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh import limits
-from mesh.core.currency import Currency
 from mesh.errors import LocalError
+from mesh.payments.formats.currency import Currency
 
 GOSSIP_S: Final = 0.25
 """Delay per gossip hop in a busy zone: one tick of the replication node. Announcements usually take tens of ms."""

@@ -12,7 +12,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from mesh.core.offline_limits import ConfiguredLimits
 from mesh.core.text import decode_text
 from mesh.limits import PLAN_SAMPLES_MAX, PLAN_SEED_MAX
 from mesh.office.planning.draft import SAMPLES, SEED, CloneAssumptions, PlanDraft, parse_outage, parse_velocity
@@ -25,6 +24,7 @@ from mesh.office.planning.plan import (
     ThiefModel,
     parse_length,
 )
+from mesh.payments.formats.offline_limits import ConfiguredLimits
 
 EXAMPLE: Final = """\
 # A venue for `tapmesh plan`. Save it, adapt it to your site, and run: tapmesh plan venue-plan.toml

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from math import exp
 from typing import Final
 
-from mesh.core.offline_limits import DEFAULT_VELOCITY_TAPS, DEFAULT_VELOCITY_WINDOW_S, ConfiguredLimits
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.office.planning.plan import BadPlan
+from mesh.payments.formats.offline_limits import DEFAULT_VELOCITY_TAPS, DEFAULT_VELOCITY_WINDOW_S, ConfiguredLimits
 
 HEAVY_BUYER_FACTOR: Final = 4.0
 PEAK_FACTOR: Final = 2.0

@@ -11,11 +11,11 @@ from rich.console import Console, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from mesh.core.currency import Currency
 from mesh.office.planning.analysis import PlanAnalysis, warnings
 from mesh.office.planning.figures import Quantiles
 from mesh.office.planning.plan import CONTACT_SETUP_S, format_length
 from mesh.office.planning.plot import terminal_plot
+from mesh.payments.formats.currency import Currency
 
 
 def show(analysis: PlanAnalysis, console: Console) -> None:

@@ -25,8 +25,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
 from mesh.office.planning.exposure import ExposureFactor, HalvingResult
+from mesh.payments.formats.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
 
 
 class ChipKind(Enum):

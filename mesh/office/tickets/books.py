@@ -8,21 +8,21 @@ from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Role
-from mesh.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.orders import ShopOrders, load_orders
 from mesh.office.tickets.shop_list import Place
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import find_nights
-from mesh.views.night.provisional import find_finality
-from mesh.views.ticket_tills import loading_tills, tills_in_service
-from mesh.views.tickets.credit import SignedLoad, TicketCredit
-from mesh.views.tickets.duplicates import Duplicate, all_duplicates
-from mesh.views.wristbands.losses import LossReason, explain_losses
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.provisional import find_finality
+from mesh.payments.views.ticket_tills import loading_tills, tills_in_service
+from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
+from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates
+from mesh.payments.views.wristbands.losses import LossReason, explain_losses
+from mesh.payments.views.wristbands.number import wristband_number
 
 
 class Fate(StrEnum):

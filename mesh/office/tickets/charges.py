@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from mesh.core.ticket_code import ticket_number
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
 from mesh.office.payouts.planning import entry_reader, event_config
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.nights import current_night, find_nights
-from mesh.views.payable import assess_payable
-from mesh.views.tickets.duplicates import Duplicate, all_duplicates, holders_of
-from mesh.views.wristbands.number import find_wristband, wristband_number
-from mesh.views.wristbands.replacements import with_predecessors
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.formats.ticket_code import ticket_number
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.payable import assess_payable
+from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates, holders_of
+from mesh.payments.views.wristbands.number import find_wristband, wristband_number
+from mesh.payments.views.wristbands.replacements import with_predecessors
 
 
 def plan_charges(holdings: Holdings, keep: str = "") -> AdjustmentPlan:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from mesh.core.currency import Currency
 from mesh.core.text import format_count
 from mesh.office.manager import manager_holdings
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.ticket_tills import loading_tills
 from mesh.remedies import advise, option
-from mesh.views.device_views import DeviceViews
-from mesh.views.ticket_tills import loading_tills
 
 
 class TicketExposure(NamedTuple):

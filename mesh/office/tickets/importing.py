@@ -15,21 +15,21 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind
-from mesh.entries.rules import RULES_TICKETS
-from mesh.entries.ticket import TicketList
 from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
+from mesh.office.spreadsheets.grid import quoted
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import BadShopList, ListedCredit, Place, ShopList, sum_credit
+from mesh.payments.entries.rules import RULES_TICKETS
+from mesh.payments.entries.ticket import TicketList
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.tickets.credit import TicketCredit
+from mesh.payments.views.tickets.view import TicketsView
 from mesh.remedies import Refusal, UseNewestRules, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.spreadsheets.grid import quoted
-from mesh.views.device_views import DeviceViews
-from mesh.views.tickets.credit import TicketCredit
-from mesh.views.tickets.view import TicketsView
 
 _Value = TypeVar("_Value")
 WITHDRAW_ABSENT: Final = option("add --withdraw-absent", "tick 'Withdraw credit that this list lacks'")

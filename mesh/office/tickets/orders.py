@@ -9,8 +9,8 @@ from typing import Final
 
 from mesh.errors import LocalError
 from mesh.office.tickets.shop_list import Place
+from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.shell.system.files import make_new_directory, replace_file
-from mesh.views.tickets.credit import TicketCredit
 
 TICKETS_DIRECTORY: Final = "tickets"
 _FILE: Final = "orders.json"

@@ -13,16 +13,16 @@ from enum import Enum, auto
 from functools import cache, partial
 from typing import Final, NamedTuple
 
-from mesh.core.currency import Currency
 from mesh.core.text import format_count, format_list
-from mesh.core.ticket_code import CODE_CHARS_MAX, CODE_CHARS_MIN, is_ticket_code, ticket_id
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, TICKET_FILE_ROWS_MAX, TICKET_WORKBOOK_SCALE
-from mesh.spreadsheets.columns import match_columns, words_of
-from mesh.spreadsheets.grid import BadSheet, Note, cell_at, quoted
-from mesh.spreadsheets.sections import total_subject
-from mesh.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, find_table, format_problems
-from mesh.spreadsheets.values import is_blank, is_shortened_number, parse_amount, parse_flag
+from mesh.office.spreadsheets.columns import match_columns, words_of
+from mesh.office.spreadsheets.grid import BadSheet, Note, cell_at, quoted
+from mesh.office.spreadsheets.sections import total_subject
+from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, find_table, format_problems
+from mesh.office.spreadsheets.values import is_blank, is_shortened_number, parse_amount, parse_flag
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.ticket_code import CODE_CHARS_MAX, CODE_CHARS_MIN, is_ticket_code, ticket_id
 
 _REQUIRED: Final = ("ticket code", "credit")
 _OPTIONAL: Final = ("order", "position", "add-on to", "shop product", "product id", "status", "blocked")

@@ -10,13 +10,13 @@ from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
-from mesh.entries.trader import Payment
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, TraderBook
 from mesh.office.traders.figures import AppliedAdjustment, amount_due, apply_payments
 from mesh.office.traders.statement import WHOLE_EVENT, AppliedPayment, BarNight, Contents, amounts_by_night
-from mesh.views.config.document import VenueConfig
-from mesh.views.night.nights import current_night
+from mesh.payments.entries.trader import Payment
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.nights import current_night
 
 
 class UnassignedNamesake(NamedTuple):

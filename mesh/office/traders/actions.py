@@ -10,13 +10,13 @@ from typing import Any, Final
 
 import trio
 
-from mesh.entries.trader import Assignment
 from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader, payment_id
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
+from mesh.payments.entries.trader import Assignment
+from mesh.payments.views.night.scope import NightChoice
+from mesh.payments.views.reports.labels import register_labels
 from mesh.remedies import AssignBars, advise, option
-from mesh.views.night.scope import NightChoice
-from mesh.views.reports.labels import register_labels
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 

@@ -11,35 +11,35 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.log_flags import stated_night
-from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
-from mesh.entries.manager_adjustment import Reason
-from mesh.entries.night import CloseBody
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.sale import LineKind, decode_sale
-from mesh.entries.trader import Commission
-from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.office.traders.cutoff import unfounded_entries
 from mesh.office.traders.figures import AppliedAdjustment, Figures, amount_due, compute_figures, night_amounts
 from mesh.office.traders.statement import BarNight, CloseReference, LogRange
 from mesh.office.traders.top_up_credits import credit_adjustments
-from mesh.views.night.adjustments import night_adjustments
-from mesh.views.night.completeness import measure_nights
-from mesh.views.night.division import DeviceNight, DeviceProgress
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.missing_money import (
+from mesh.payments.entries.fields import BODY, KIND, SEQ, TIME_MS
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.night import CloseBody
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.sale import LineKind, decode_sale
+from mesh.payments.entries.trader import Commission
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.views.night.adjustments import night_adjustments
+from mesh.payments.views.night.completeness import measure_nights
+from mesh.payments.views.night.division import DeviceNight, DeviceProgress
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.missing_money import (
     doubted_devices,
     find_missing_before_reissues,
     find_missing_on_wristbands,
     unposted_amounts,
 )
-from mesh.views.night.nights import find_nights
-from mesh.views.night.report import DeviceState
-from mesh.views.night.scope import NightIndex
-from mesh.views.night.shifts import journal_entries
-from mesh.views.night.wristbands import TapReader, examine_wristbands
-from mesh.views.reports.labels import register_labels
-from mesh.views.sales.log_order import money_logs_by_id
-from mesh.views.sales.sale_reader import read_sale
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.report import DeviceState
+from mesh.payments.views.night.scope import NightIndex
+from mesh.payments.views.night.shifts import journal_entries
+from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
+from mesh.payments.views.reports.labels import register_labels
+from mesh.payments.views.sales.log_order import money_logs_by_id
+from mesh.payments.views.sales.sale_reader import read_sale
 
 
 @dataclass(frozen=True, slots=True)

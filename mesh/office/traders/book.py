@@ -12,8 +12,10 @@ from typing import Final, TypeAlias
 
 from mesh.core.device_name import folded_name, plain_name, same_device_name
 from mesh.core.kinds import Lane, Role
-from mesh.entries.definition import InvalidEntry
-from mesh.entries.trader import (
+from mesh.errors import LocalError
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.entries.definition import InvalidEntry
+from mesh.payments.entries.trader import (
     ADJUSTED_STATEMENT,
     ORGANISER,
     RULES_TRADERS,
@@ -25,10 +27,8 @@ from mesh.entries.trader import (
     IssuedStatement,
     Payment,
 )
-from mesh.errors import LocalError
-from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.views.night.holdings import Holdings
 from mesh.remedies import AssignBars, advise
-from mesh.views.night.holdings import Holdings
 
 Record: TypeAlias = Assignment | Payment | IssuedStatement
 _DEFINITIONS: Final = {int(one.kind): one for one in (TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT)}

@@ -7,13 +7,13 @@ from collections.abc import Container, Iterable, Iterator
 
 from mesh.core.chain import Fields
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.fields import BODY, KIND
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import decode_sale
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.views.sales.journal import CASH_IN_OPERATIONS
+from mesh.payments.entries.fields import BODY, KIND
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import decode_sale
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.payments.views.sales.journal import CASH_IN_OPERATIONS
 
 
 def unfounded_entries(after_cutoff: Iterable[Fields], accepted: Container[bytes] = ()) -> Iterator[Fields]:

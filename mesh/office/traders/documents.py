@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
-from mesh.entries.payment_methods import PAYMENT_LABELS
-from mesh.entries.trader import Amounts
 from mesh.messages import _, join, render
 from mesh.office.traders.figures import SALES_ITEMS, Item, Line, amount_due, settlement, sort_lines
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
-from mesh.views.register.sales import format_plain_amount
+from mesh.payments.entries.payment_methods import PAYMENT_LABELS
+from mesh.payments.entries.trader import Amounts
+from mesh.payments.views.register.sales import format_plain_amount
 
 _Money: TypeAlias = Callable[[int], str]
 

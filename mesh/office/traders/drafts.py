@@ -9,10 +9,10 @@ from datetime import date
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
-from mesh.entries.sale import RATE_MAX
-from mesh.entries.trader import ORGANISER, Assignment, Commission, Payment
 from mesh.limits import NAME_BYTES_MAX, NIGHTS_MAX, TRADER_BARS_MAX
 from mesh.office.traders.book import Trader, TraderBook, payment_id
+from mesh.payments.entries.sale import RATE_MAX
+from mesh.payments.entries.trader import ORGANISER, Assignment, Commission, Payment
 from mesh.remedies import Refusal, ShowDevices, option
 
 ALL_NIGHTS = range(1, NIGHTS_MAX + 1)

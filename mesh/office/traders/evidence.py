@@ -20,14 +20,6 @@ from mesh.core.chain import EntryBatch, Genesis, parse_genesis, verify_tip
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.signing import Domain
-from mesh.entries.fields import BODY, KIND
-from mesh.entries.manager_adjustment import MANAGER_ADJUSTMENT, ManagerAdjustment
-from mesh.entries.night import CloseBody, decode_close
-from mesh.entries.night_mark import NightEvent, decode_night_mark
-from mesh.entries.tap_body import decode_abort, decode_tap
-from mesh.entries.top_up_credit import TOP_UP_CREDIT, TopUpCredit
-from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import key_id
 from mesh.errors import PeerError
 from mesh.office.traders.bar_nights import Excerpt, count_missing
 from mesh.office.traders.documents import render_html
@@ -44,13 +36,21 @@ from mesh.office.traders.statement import (
     encode_statement,
 )
 from mesh.office.traders.top_up_credits import as_adjustment
-from mesh.shell.archive.container import ZipType, create_signed_zip, open_signed_zip
-from mesh.shell.archive.logs import archived_log_ids, log_member, read_log
+from mesh.payments.archive.container import ZipType, create_signed_zip, open_signed_zip
+from mesh.payments.archive.logs import archived_log_ids, log_member, read_log
+from mesh.payments.entries.fields import BODY, KIND
+from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT, ManagerAdjustment
+from mesh.payments.entries.night import CloseBody, decode_close
+from mesh.payments.entries.night_mark import NightEvent, decode_night_mark
+from mesh.payments.entries.tap_body import decode_abort, decode_tap
+from mesh.payments.entries.top_up_credit import TOP_UP_CREDIT, TopUpCredit
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.views.night.adjustments import NightAdjustment
+from mesh.payments.views.night.holdings import Holdings
 from mesh.shell.identity.keys import Identity
 from mesh.shell.system.files import read_file
 from mesh.translations import LANGUAGES, shipped_catalogue
-from mesh.views.night.adjustments import NightAdjustment
-from mesh.views.night.holdings import Holdings
 
 EVIDENCE: Final = ZipType("statement", Domain.TRADER_STATEMENT, "tapmesh traders statement")
 DOCUMENT_BYTES_MAX: Final = 64 * 2**20

@@ -12,14 +12,14 @@ from enum import StrEnum
 from typing import Final
 
 from mesh.core.chain import Fields
-from mesh.entries.catalogue import VAT_RATE_SCALE
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.trader import Amounts, Commission
-from mesh.views.night.adjustments import NightAdjustment
-from mesh.views.sales.journal import Journal, post_shifts
-from mesh.views.sales.postings import SalesAccount
-from mesh.views.sales.takings import Takings
-from mesh.views.sales.totals import SalesTotal, tally
+from mesh.payments.entries.catalogue import VAT_RATE_SCALE
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.trader import Amounts, Commission
+from mesh.payments.views.night.adjustments import NightAdjustment
+from mesh.payments.views.sales.journal import Journal, post_shifts
+from mesh.payments.views.sales.postings import SalesAccount
+from mesh.payments.views.sales.takings import Takings
+from mesh.payments.views.sales.totals import SalesTotal, tally
 
 
 class Item(StrEnum):

@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import cache, partial
 
 from mesh.office.traders.book import TraderBook
-from mesh.views.adjusting import Doubt, UnpostedTaps
-from mesh.views.night.holdings import Holdings
+from mesh.payments.views.adjusting import Doubt, UnpostedTaps
+from mesh.payments.views.night.holdings import Holdings
 
 
 def assign_nights(

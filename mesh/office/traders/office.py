@@ -15,10 +15,7 @@ from typing import Final, TypeVar
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.trader import RULES_TRADERS, Assignment, IssuedStatement, Payment
 from mesh.errors import StorageError
-from mesh.formatting.labels import format_time
 from mesh.office.manager import open_manager
 from mesh.office.state import OfficeState
 from mesh.office.traders.accounts import Accounts
@@ -29,14 +26,17 @@ from mesh.office.traders.drafts import Refused
 from mesh.office.traders.evidence import Documents, write_evidence
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.trader import RULES_TRADERS, Assignment, IssuedStatement, Payment
+from mesh.payments.formatting.labels import format_time
+from mesh.payments.running.device import Device, require_edit_quota
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.scope import NightChoice, select_night
 from mesh.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
-from mesh.shell.devices.device import Device, require_edit_quota
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.service.night import open_holdings
 from mesh.shell.system.files import AlreadyExists, rename_into_place, write_new_file
-from mesh.views.config.document import VenueConfig
-from mesh.views.night.holdings import Holdings
-from mesh.views.night.scope import NightChoice, select_night
 
 _KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT}
 _WRITE_AGAIN: Final = "Repeat the command with another directory to get the same statements"

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
-from mesh.core.csv_export import NameCell, NumberCell, encode_csv
 from mesh.office.traders.figures import amount_due, settlement
 from mesh.office.traders.statement import WHOLE_EVENT, Statement
-from mesh.views.register.sales import format_plain_amount
+from mesh.payments.formats.csv_export import NameCell, NumberCell, encode_csv
+from mesh.payments.views.register.sales import format_plain_amount
 
 _CSV_HEADER: Final = "statement trader period status section day night bar item vat_rate method gross net vat currency"
 

@@ -12,10 +12,10 @@ from functools import cache
 from types import NoneType, UnionType
 from typing import Any, Final, get_args, get_origin, get_type_hints
 
-from mesh.core.currency import CURRENCY_EXPONENT_MAX, Currency, is_currency_code
-from mesh.entries.trader import Amounts, Commission
 from mesh.errors import PeerError
 from mesh.office.traders.figures import AppliedAdjustment, Figures, night_amounts, sum_amounts
+from mesh.payments.entries.trader import Amounts, Commission
+from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency, is_currency_code
 
 WHOLE_EVENT: Final = 0
 """The night of a statement for the whole event."""

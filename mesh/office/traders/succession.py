@@ -7,12 +7,12 @@ from contextlib import suppress
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.trader import Assignment, Commission
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import ALL_NIGHTS
-from mesh.shell.devices.device import Device, QuotaExhausted
-from mesh.shell.storage.stored_state import open_stored_state
-from mesh.views.register.predecessors import find_predecessor
+from mesh.payments.entries.trader import Assignment, Commission
+from mesh.payments.running.device import Device, QuotaExhausted
+from mesh.payments.storage.stored_state import open_stored_state
+from mesh.payments.views.register.predecessors import find_predecessor
 
 
 async def inherit_traders(manager: Device, register: DeviceCertificate, issued: Iterable[DeviceCertificate]) -> None:

@@ -6,11 +6,8 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from mesh.core.currency import Currency
 from mesh.core.text import format_count
-from mesh.entries.trader import Amounts, Assignment, Commission, Payment
 from mesh.errors import LocalError
-from mesh.formatting.table import format_section, format_table, join_sections
 from mesh.office.traders.accounts import Accounts, TraderAccount
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, TraderBook, payment_id
@@ -28,10 +25,13 @@ from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
 from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
+from mesh.payments.entries.trader import Amounts, Assignment, Commission, Payment
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.register.sales import format_plain_amount
 from mesh.remedies import SettleMissingTaps, advise
 from mesh.shell.system.output import Json
-from mesh.views.night.holdings import Holdings
-from mesh.views.register.sales import format_plain_amount
 
 
 def nights_text(nights: range) -> str:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.top_up_credit import TopUpCredit
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.adjustments import NightAdjustment
-from mesh.views.night.record import DeviceRecord
-from mesh.views.wristbands.losses import suspense_transactions
-from mesh.views.wristbands.missing_top_ups import TOP_UPS
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.top_up_credit import TopUpCredit
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.adjustments import NightAdjustment
+from mesh.payments.views.night.record import DeviceRecord
+from mesh.payments.views.wristbands.losses import suspense_transactions
+from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 
 
 def credit_adjustments(views: DeviceViews, last_night: int) -> Iterator[NightAdjustment]:

@@ -1,1 +1,1 @@
-"""A running device and its background tasks. Start with `device`."""
+"""The host, which runs the replicating node for an application, and its background tasks. Start with `host`."""

@@ -1,1 +1,1 @@
-"""A device's two SQLite stores: writing, loading, inspection and repair. Start with `store`."""
+"""A device's two SQLite stores and its checkpoint: writing and loading. Start with `store`."""

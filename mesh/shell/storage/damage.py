@@ -2,7 +2,7 @@
 
 * own.db has this device's sales. A marker file created with it distinguishes a lost store from a first start.
 * replica.db has other devices' entries, which peers can resend. It may still be the only replica of a lost device's
-  sales, so it is quarantined on request (:mod:`mesh.shell.storage.quarantine`) and never deleted.
+  sales, so it is quarantined on request (:mod:`mesh.payments.storage.quarantine`) and never deleted.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Independent operating-system helpers: atomic files, locks, standard streams, clocks and threads."""
+"""Independent operating-system helpers: atomic files, locks, standard streams and threads."""

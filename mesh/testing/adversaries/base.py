@@ -15,8 +15,8 @@ from mesh.core.chain import EntryBatch, encode_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.tap_body import TapBody
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.replication.events import AppendProof, Effect
 from mesh.replication.messages import BatchMessage, encode_message
 from mesh.testing.scenario import Adversary

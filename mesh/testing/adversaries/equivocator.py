@@ -18,8 +18,8 @@ from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis, validate_ba
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.device.writing import write_batches
-from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, decode_tap
-from mesh.entries.wristband_record import record_hash
+from mesh.payments.entries.tap_body import TAP_ID_BYTES, AbortBody, decode_tap
+from mesh.payments.entries.wristband_record import record_hash
 from mesh.replication.events import AppendProof, Effect, Event, OwnAppended
 from mesh.testing.adversaries.base import AdversaryProcess, inflate_sale
 from mesh.testing.scenario import Adversary

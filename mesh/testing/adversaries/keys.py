@@ -12,8 +12,8 @@ from typing import Final
 from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.tap_body import decode_tap
 from mesh.limits import BATCH_ENTRIES_MAX
+from mesh.payments.entries.tap_body import decode_tap
 from mesh.replication.events import Effect, Revoked
 from mesh.replication.frontier import Segment
 from mesh.testing.adversaries.base import AdversaryProcess, inflate_sale

@@ -8,9 +8,9 @@ from typing import Final
 from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position, entry_id
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, key_id, record_hash
 from mesh.limits import BATCH_ENTRIES_MAX
+from mesh.payments.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, key_id, record_hash
 from mesh.replication.frontier import Segment
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary

@@ -15,9 +15,9 @@ from mesh.core.codec import encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES, Position, decode_entry, encode_payload, entry_id
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.revocation import sign_revocation
-from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, key_id, record_hash
 from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.payments.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, key_id, record_hash
 from mesh.replication.frontier import Segment
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary

@@ -20,13 +20,13 @@ from mesh.core.chain import split_batch
 from mesh.core.codec import decode_array
 from mesh.core.entry import Entry, Position, decode_entry, entry_id, verify_signature
 from mesh.core.kinds import Operation, Role
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import Transaction
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, key_id, record_hash
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, key_id, record_hash
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.venue_sim.device import SimDevice
-from mesh.views.wristbands.view import WristbandsView
 
 REQUIRED_ROLE: Final[dict[Operation, Role]] = {
     Operation.ISSUE: Role.TILL,

@@ -14,16 +14,16 @@ from typing import Final
 
 from gateway.settlement.accounting.ledger import Account
 from mesh.core.chain import parse_genesis
-from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.limits import BRANCHES_PER_LOG_MAX, LOGS_MAX, OPEN_INTENTS_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.views.wristbands.account import find_conflicts
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.invariants.audit import audit, is_signed_by_author
 from mesh.testing.invariants.registers import check_registers
 from mesh.testing.invariants.settlement import check_settlement
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World, digest_without
 from mesh.testing.venue_sim.wristband import wristband_id_of
-from mesh.views.wristbands.account import find_conflicts
-from mesh.views.wristbands.view import WristbandsView
 from reader.card import BlankWristband, ValidWristband, read_card
 from reader.orders.saved_order import split_intent_rows
 

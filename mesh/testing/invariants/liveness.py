@@ -11,7 +11,7 @@ from typing import Final
 
 from gateway.settlement.accounting.ledger import Account
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.entries.wristband_record import WristbandRecord, record_hash
+from mesh.payments.entries.wristband_record import WristbandRecord, record_hash
 from mesh.testing.venue_sim.attendee import Attendee
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.people import LAST_ROUND_PAUSE_S, Crowd

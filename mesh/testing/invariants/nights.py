@@ -13,18 +13,18 @@ from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
-from mesh.device.closing import Step, StepWriter, close_step, follow_step, open_step, reader_night
 from mesh.device.own_logs import EntryDraft
-from mesh.entries.end import EndBody
-from mesh.entries.fields import BODY, KIND, SEQ
-from mesh.entries.night_mark import NightEvent, SignOffType, decode_night_mark
+from mesh.payments.device.closing import Step, StepWriter, close_step, follow_step, open_step, reader_night
+from mesh.payments.entries.end import EndBody
+from mesh.payments.entries.fields import BODY, KIND, SEQ
+from mesh.payments.entries.night_mark import NightEvent, SignOffType, decode_night_mark
+from mesh.payments.views.night.completeness import measure_nights
+from mesh.payments.views.night.division import NightProgress
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from mesh.views.night.completeness import measure_nights
-from mesh.views.night.division import NightProgress
-from mesh.views.night.nights import find_nights
-from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
 
 AUDIT_S: Final = 1.0
 RETRY_S: Final = 0.1

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS
-from mesh.entries.tap_body import decode_tap
+from mesh.payments.entries.tap_body import decode_tap
 from mesh.replication.frontier import Segment
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.sale import NONCE_BYTES
 from mesh.limits import CHECK_TIMEOUT_S
+from mesh.payments.entries.sale import NONCE_BYTES
 from mesh.testing.people.station import Chip, Station, Tear
 from mesh.testing.people.truth import ChipState, Flow, Guest, Tap, Wristband, euros
 from mesh.testing.people.venue import Venue

@@ -16,27 +16,27 @@ from click.testing import CliRunner
 from gateway.office.commands.exposure import exposure
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.errors import LocalError
 from mesh.office.approvals import find_open_approvals
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest, plan_cutoff
 from mesh.office.device_history import read_history
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
+from mesh.payments.views.wristbands.cases import Branch, branch_name, cases_of, find_cases
+from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
+from mesh.payments.views.wristbands.resolution import draft_decision
 from mesh.testing.people.counter import Counters
 from mesh.testing.people.station import Station, complete
 from mesh.testing.people.truth import Guest, Wristband, euros
 from mesh.testing.people.venue import PER_TAP_CAP, Layout
-from mesh.views.night.cases import HeldCases
-from mesh.views.wristbands.account import index_by_record_read, walk_branch
-from mesh.views.wristbands.cases import Branch, branch_name, cases_of, find_cases
-from mesh.views.wristbands.missing_top_ups import draft_top_up_credit
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.other_hands import list_taps, select_dispute
-from mesh.views.wristbands.resolution import draft_decision
 
 if TYPE_CHECKING:
-    from mesh.views.night.holdings import Holdings
+    from mesh.payments.views.night.holdings import Holdings
 
 
 class Remedy(Enum):

@@ -13,13 +13,13 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import EntryBatch, encode_batch
 from mesh.core.kinds import Kind
 from mesh.core.log_flags import is_acknowledgement_log
+from mesh.payments.views.wristbands.view import InternPool
 from mesh.replication.events import BatchImported
 from mesh.testing.people.station import Station
 from mesh.testing.venue_sim.settlement import SimSettlementService
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.trace import Trace
-from mesh.views.wristbands.view import InternPool
 
 if TYPE_CHECKING:
     from mesh.testing.venue_sim.process import ProcessEnvironment

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.testing.people.counter import NO_MISHAP, Counters, Mishap, Person
 from mesh.testing.people.manager import Manager, Remedy
 from mesh.testing.people.station import Station, complete
 from mesh.testing.people.truth import Wristband
-from mesh.views.wristbands.number import wristband_number
 from reader.register.reissue import parse_account_command
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red

@@ -31,8 +31,8 @@ from reader.tap.ports import JournalTransaction, ReaderIdentity
 from reader.tap.venue_views import VenueViews
 
 if TYPE_CHECKING:
-    from mesh.shell.devices.device import Device
-    from mesh.views.night.holdings import Holdings
+    from mesh.payments.running.device import Device
+    from mesh.payments.views.night.holdings import Holdings
 
 _Result = TypeVar("_Result")
 

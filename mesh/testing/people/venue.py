@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.rules import RULES_LATEST
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.people.network import Network
 from mesh.testing.people.station import Station
 from mesh.testing.people.truth import Knowledge, euros
 from mesh.testing.venue_sim.wristband import CARD_ID_KEY
 from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 
 PER_TAP_CAP: Final = 50_00
 TILL_CAP: Final = 10_000_00

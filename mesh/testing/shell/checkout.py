@@ -16,7 +16,7 @@ from typing import Final
 
 import trio
 
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.testing.shell.machine import ChangeSignal, SimMachine
 from reader.chips.emulator import EmulatorResponse, activate_chip
 from reader.chips.image import CardImage, sealed_slots

@@ -15,10 +15,10 @@ import trio
 
 from mesh.core.kinds import Lane
 from mesh.errors import StorageError
-from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.notices import DeviceNotice, DoubleSpendDetected, ForkDetected
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.running.notices import DeviceNotice, DoubleSpendDetected, ForkDetected
+from mesh.payments.service.notice_text import author_name
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.service.notice_text import author_name
 from mesh.testing.shell.checkout import CheckoutHardware
 from mesh.testing.shell.invariants import DurabilityMonitor, MonitoredLinks, MonitoredVenue, require
 from mesh.testing.shell.machine import ChangeSignal, SimMachine

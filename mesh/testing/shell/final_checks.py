@@ -9,8 +9,8 @@ from typing import Final, TypeGuard
 
 import trio
 
-from mesh.core.wristband_id import card_id
-from mesh.entries.wristband_record import parent_field, record_hash
+from mesh.payments.entries.wristband_record import parent_field, record_hash
+from mesh.payments.formats.wristband_id import card_id
 from mesh.testing.shell import invariants
 from mesh.testing.shell.checkout import EmulatedWristband
 from mesh.testing.shell.device import ShellHost

@@ -24,23 +24,23 @@ from typing import Final
 
 from mesh.core.entry import Position, decode_entry, entry_id
 from mesh.core.kinds import Kind, Operation
-from mesh.core.online_check import CheckRequest
-from mesh.entries.card_refund import CardRefund
-from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
-from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
+from mesh.payments.entries.card_refund import CardRefund
+from mesh.payments.entries.tap_body import TapBody, decode_abort, decode_tap
+from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
+from mesh.payments.formats.online_check import CheckRequest
+from mesh.payments.running.device import Device
+from mesh.payments.views.register.vouchers import Redemption
+from mesh.payments.views.tickets.credit import TicketCredit
+from mesh.payments.views.wristbands.caps import TillTotals
+from mesh.payments.views.wristbands.standing import WristbandStanding
 from mesh.ports import Links
 from mesh.replication.contacts import Contact
 from mesh.replication.events import Serve
 from mesh.replication.frontier import Segment
-from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from mesh.testing.shell.machine import SimMachine
-from mesh.views.register.vouchers import Redemption
-from mesh.views.tickets.credit import TicketCredit
-from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH
 from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice
 from reader.tap.ports import TapVenue

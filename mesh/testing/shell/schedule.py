@@ -11,7 +11,8 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.disk import simulated_disk
 from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
 from mesh.testing.shell.device import ShellHost
@@ -24,7 +25,6 @@ from mesh.testing.shell.transport import MemoryNetwork
 from mesh.testing.venue_sim.cash_drawer import COIN_MINOR
 from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority, derive_seed
 from mesh.testing.virtual.trace import Trace
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
 from reader.payments.handler import Pay

@@ -14,9 +14,9 @@ import trio
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Operation
-from mesh.core.wristband_id import card_id
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.shell.devices.device import Device
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formats.wristband_id import card_id
+from mesh.payments.running.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband
 from mesh.testing.venue_sim.cash_drawer import SimCashDrawer, awaits_serving, reconcile_register

@@ -9,16 +9,16 @@ from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis, validate_ba
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag, flagged_nonce
-from mesh.core.offline_limits import ConfiguredLimits
 from mesh.device.writing import write_batches
 from mesh.limits import BATCH_ENTRIES_MAX, BUNDLE_BOXES_PER_ENTRY_MAX
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.cash_drawer import COIN_MINOR
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.wristband import CARD_ID_KEY
 from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
 from mesh.testing.virtual.clock import START_UNIX_MS
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 
 
 class BootstrapLog:

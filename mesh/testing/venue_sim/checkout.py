@@ -13,9 +13,9 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.core.wristband_id import card_id
-from mesh.entries.sale import NONCE_BYTES, Order, OrderLine
-from mesh.entries.tap_body import TAP_ID_BYTES
+from mesh.payments.entries.sale import NONCE_BYTES, Order, OrderLine
+from mesh.payments.entries.tap_body import TAP_ID_BYTES
+from mesh.payments.formats.wristband_id import card_id
 from mesh.testing.venue_sim.card_terminal import ChargeResponse, SimCardTerminal
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.wristband import SimWristband

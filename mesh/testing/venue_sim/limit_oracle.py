@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from mesh.core.approval import parse_approval
 from mesh.core.kinds import Operation
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.payments.formats.approval import parse_approval
 from mesh.testing.scenario import LimitsConfig
 from reader.orders.intent import Intent
 

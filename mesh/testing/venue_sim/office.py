@@ -14,15 +14,15 @@ from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
 from mesh.office.cutoff.plan import plan_cutoff
 from mesh.office.device_history import read_history
+from mesh.payments.running.key_distribution import distribute_keys, rotate
+from mesh.payments.views.config.automerge_document import BadEdit, ConfigEdit, make_change
 from mesh.replication.frontier import Segment
-from mesh.shell.devices.key_distribution import distribute_keys, rotate
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.coroutines import wait_for
 from mesh.testing.virtual.store import MemoryStore
-from mesh.views.config.automerge_document import BadEdit, ConfigEdit, make_change
 
 COMMIT_POLL_S: Final = 0.02
 PUBLISH_TIMEOUT_S: Final = 10.0
@@ -35,7 +35,7 @@ class CommandInterrupted(Exception):
 
 
 class ManagerAdapter:
-    """Gives a simulated process the part of :class:`mesh.shell.devices.device.Device` that office commands use."""
+    """Gives a simulated process the part of :class:`mesh.payments.running.device.Device` that office commands use."""
 
     def __init__(self, process: SimProcess) -> None:
         self._process = process

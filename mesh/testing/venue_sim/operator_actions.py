@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.kinds import Role
-from mesh.core.offline_limits import ConfiguredLimits
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.testing.scenario import OperatorAction
 from mesh.testing.venue_sim.bootstrap import make_venue_config
 from mesh.testing.venue_sim.device import SimDevice
@@ -21,7 +22,6 @@ from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.coroutines import run_coroutine, sleep, wait_for
-from mesh.views.config.automerge_document import ConfigEdit
 
 SECOND_OFFICE: Final = "second office"
 STARTS_AT: Final = (0.1, 0.8)

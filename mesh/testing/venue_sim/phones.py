@@ -19,12 +19,12 @@ from typing import Final, Protocol
 from mesh.courier.chunk_index import ChunkIndex
 from mesh.courier.exchange import DeviceState, Inventory, Offer, VisitPlan, plan_visit, read_servable, store_chunk
 from mesh.courier.parcels import ChunkName, UnknownKey
-from mesh.courier.payments.keyring import Keyring
-from mesh.courier.payments.policy import PaymentPolicy
 from mesh.courier.policy import snapshot_log, snapshot_logs
 from mesh.courier.snapshot import Snapshot, is_key_range
 from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX, Frontiers, Summary
 from mesh.errors import PeerError
+from mesh.payments.courier.keyring import Keyring
+from mesh.payments.courier.policy import PaymentPolicy
 from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.device import DeviceEnvironment, SimDevice
 from mesh.testing.venue_sim.process import SimProcess

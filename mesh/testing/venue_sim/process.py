@@ -17,18 +17,21 @@ from typing import Final, Protocol
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.device.closing import reader_night
 from mesh.device.coverage import Coverage
 from mesh.device.outbox import LogTransfer, Outbox
 from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
+from mesh.payments.device.closing import reader_night
+from mesh.payments.storage.stored_proofs import load_proofs
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.standing import Conflict
+from mesh.payments.views.wristbands.view import InternPool, WristbandsView
 from mesh.replication import events, overlay_events
 from mesh.replication.link_policy import LinkPolicy
 from mesh.replication.messages import Bye, Message, encode_message
 from mesh.replication.node import Node
 from mesh.replication.slow_links import SlowLinkDetector
 from mesh.shell.storage.loading import load_stores
-from mesh.shell.storage.stored_proofs import load_proofs
 from mesh.testing.venue_sim.prover import SimProver
 from mesh.testing.venue_sim.verifier import SimVerifier
 from mesh.testing.virtual.authority import EnrolledDevice, InMemorySigner
@@ -37,9 +40,6 @@ from mesh.testing.virtual.network import ConnectionEnd, SimNetwork
 from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 from mesh.testing.virtual.trace import Trace
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.standing import Conflict
-from mesh.views.wristbands.view import InternPool, WristbandsView
 from reader.orders.intent import Intent
 
 READ_BACK_S: Final = (0.001, 0.02)

@@ -1,4 +1,4 @@
-"""Builds double-spend proofs in a simulated process, like `mesh.shell.devices.prover`."""
+"""Builds double-spend proofs in a simulated process, like `mesh.payments.running.prover`."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from typing import Final, Protocol
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import Kind, Lane
-from mesh.device.proofs import DoubleSpendProofs, find_signed_tap, import_taps, missing_taps, should_publish
+from mesh.payments.device.proofs import DoubleSpendProofs, find_signed_tap, import_taps, missing_taps, should_publish
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.evidence import DoubleSpendProof
+from mesh.payments.views.wristbands.standing import Conflict
 from mesh.replication.events import BatchImported, SignatureFailed
 from mesh.replication.node import Node
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.evidence import DoubleSpendProof
-from mesh.views.wristbands.standing import Conflict
 
 RETRY_S: Final = 0.02
 

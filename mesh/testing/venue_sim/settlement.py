@@ -30,21 +30,21 @@ from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.api.service import build_acknowledgement, build_batch, find_bad_signatures, sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.backups import back_up
-from mesh.core.acknowledgement import decode_acknowledgement, sign_acknowledgement
-from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import split_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import is_acknowledgement_log
-from mesh.core.online_check import CheckVerdict
 from mesh.core.revocation import parse_revocation
-from mesh.core.succession import sign_succession
 from mesh.device.chunks import read_chunk
-from mesh.device.upgrades import UpgradeTracker
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.payments.device.upgrades import UpgradeTracker
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.acknowledgement import decode_acknowledgement, sign_acknowledgement
+from mesh.payments.formats.acknowledgement_batch import sign_acknowledgement_batch
+from mesh.payments.formats.online_check import CheckVerdict
+from mesh.payments.formats.succession import sign_succession
 from mesh.replication.events import BatchImported, RevocationImported
 from mesh.replication.frontier import LogState
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk

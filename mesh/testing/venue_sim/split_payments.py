@@ -15,8 +15,8 @@ from functools import partial
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, OrderLine, open_amount_line
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, OrderLine, open_amount_line
 from mesh.testing.scenario import PeopleConfig
 from mesh.testing.venue_sim.attendee import Attendee
 from mesh.testing.venue_sim.cash_drawer import awaits_serving

@@ -7,10 +7,10 @@ from collections import deque
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.acknowledgement import decode_acknowledgement, sign_acknowledgement
-from mesh.core.acknowledgement_batch import decode_acknowledgement_batch, sign_acknowledgement_batch
 from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.signing import SignStatement
+from mesh.payments.formats.acknowledgement import decode_acknowledgement, sign_acknowledgement
+from mesh.payments.formats.acknowledgement_batch import decode_acknowledgement_batch, sign_acknowledgement_batch
 from mesh.testing.virtual.authority import EnrolledDevice
 
 FORGED_EXCESS: Final = 1000

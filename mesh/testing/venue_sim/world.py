@@ -19,8 +19,10 @@ from typing import Final, Protocol, Self
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Operation, Role
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.limits import BRANCHES_PER_LOG_MAX
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.views.wristbands.standing import Conflict
+from mesh.payments.views.wristbands.view import InternPool
 from mesh.replication import overlay_events
 from mesh.replication.events import ContactsReceived
 from mesh.replication.frontier import Frontier
@@ -40,8 +42,6 @@ from mesh.testing.virtual.network import IN_TRANSIT, SimNetwork
 from mesh.testing.virtual.signatures import cheap_signatures, shared_verification
 from mesh.testing.virtual.store import BatchPool
 from mesh.testing.virtual.trace import Trace
-from mesh.views.wristbands.standing import Conflict
-from mesh.views.wristbands.view import InternPool
 from reader.orders.intent import Intent
 from reader.tap.events import Amber, Green, OrderSettled, Red, Screen, TapNotice
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesh.core.wristband_id import card_id
+from mesh.payments.formats.wristband_id import card_id
 from reader.card import BLANK_SLOT
 
 CARD_ID_KEY: Final = bytes(16)

@@ -6,7 +6,12 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.wristband_record import RECORD_BYTES, RECORD_SIGNATURE_BYTES, SIGNED_RECORD_BYTES, record_hash
+from mesh.payments.entries.wristband_record import (
+    RECORD_BYTES,
+    RECORD_SIGNATURE_BYTES,
+    SIGNED_RECORD_BYTES,
+    record_hash,
+)
 from mesh.testing.venue_sim.attendee import Attendee
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World

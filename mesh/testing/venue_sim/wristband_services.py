@@ -10,18 +10,18 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from mesh.core.kinds import Operation
-from mesh.testing.scenario import PEOPLE_MAX, PeopleConfig
-from mesh.testing.venue_sim.attendee import Attendee, CheckoutVisit
-from mesh.testing.venue_sim.device import SimDevice
-from mesh.testing.venue_sim.process import SimProcess
-from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
-from mesh.views.wristbands.statement import (
+from mesh.payments.views.wristbands.statement import (
     AccountStatement,
     account_statement,
     identify_signer,
     missing_writes,
     records_read,
 )
+from mesh.testing.scenario import PEOPLE_MAX, PeopleConfig
+from mesh.testing.venue_sim.attendee import Attendee, CheckoutVisit
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.process import SimProcess
+from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from reader.card import BLANK_SLOT
 
 FOUND_PROBABILITY: Final = 0.5

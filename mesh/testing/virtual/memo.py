@@ -12,11 +12,11 @@ from contextlib import contextmanager
 from functools import lru_cache
 from typing import Final
 
-from mesh.core.acknowledgement import decode_acknowledgement
 from mesh.core.chain import EntryBatch, split_batch, validate_batch
+from mesh.payments.formats.acknowledgement import decode_acknowledgement
+from mesh.payments.views.settlement import acknowledgements
 from mesh.replication import messages, node
 from mesh.replication.messages import Message, decode_message
-from mesh.views.settlement import acknowledgements
 
 CACHE_SIZE: Final = 4096
 

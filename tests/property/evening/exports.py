@@ -7,7 +7,7 @@ from gateway.fiscal.closings import CLOSING_COLUMNS, Signed, closing_rows
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind
-from mesh.entries.sale import decode_sale
+from mesh.payments.entries.sale import decode_sale
 from tests.property.evening.outcome import hour_of
 from tests.property.evening.tally import Tally, add_up, cents, flatten, line_totals, local_hour
 from tests.property.evening.venue import CASHIERS, OPENING_MS

@@ -1,6 +1,6 @@
 """Compares the amounts of `tapmesh night` with the tally, and so with the office's reports."""
 
-from mesh.shell.service.night import read_night
+from mesh.payments.service.night import read_night
 
 
 def check_night_amounts(outcome):

@@ -13,21 +13,21 @@ from pathlib import Path
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.rules import RULES_LATEST
-from mesh.entries.staff import Cashier, StaffList, hash_pin
 from mesh.errors import StorageError
-from mesh.shell.devices.device import open_device
+from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.staff import Cashier, StaffList, hash_pin
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.running.device import open_device
+from mesh.payments.service.program import Program, ProgramOptions
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.service.program import Program, ProgramOptions
 from mesh.testing.disk import simulated_disk
 from mesh.testing.shell.checkout import CheckoutHardware
 from mesh.testing.shell.machine import SimMachine
 from mesh.testing.shell.transport import MemoryNetwork, MemoryTransport
 from mesh.testing.virtual.authority import VenueAuthority
 from mesh.testing.virtual.trace import Trace
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.program.app import ScreenOptions, serve
 from reader.program.equipment import EquipmentOptions
 

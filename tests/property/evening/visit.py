@@ -3,8 +3,8 @@
 import re
 from collections import Counter
 
+from mesh.payments.views.register.voucher_number import make_voucher_number
 from mesh.testing.shell.checkout import TearPoint
-from mesh.views.register.voucher_number import make_voucher_number
 from tests.property.evening.tally import AMOUNT, cents, typed
 from tests.property.evening.venue import VOUCHER_KEY
 

@@ -19,10 +19,10 @@ from typing import Any, Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.tap_body import TapBody
-from mesh.shell.devices.device import open_device
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.running.device import open_device
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.virtual.authority import VenueAuthority
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Wristband
 from tests.support.network.openapi import check_webhook

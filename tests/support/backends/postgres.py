@@ -10,8 +10,8 @@ import pytest
 from gateway.backends.delivery import BackendResponse
 from gateway.backends.event import BackendEvent
 from gateway.backends.postgres import PostgresBackend
-from mesh.core.currency import currency_of
-from mesh.views.config.document import VenueConfig
+from mesh.payments.formats.currency import currency_of
+from mesh.payments.views.config.document import VenueConfig
 from tests.support.backends.example_receiver import BAR
 from tests.support.settlement.postgres import Server, postgres
 

@@ -8,12 +8,12 @@ from gateway.backends.local_ledger import LOCAL_LEDGER_FILE, open_local_ledger
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.addresses import sales_key
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
-from mesh.entries.staff import Cashier, StaffList, decode_staff
-from mesh.entries.till import TillAction, TillBody
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.entries.staff import Cashier, StaffList, decode_staff
+from mesh.payments.entries.till import TillAction, TillBody
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.factory import NOON_MS, LogWriter, Venue
 
 TAPS = "shop"

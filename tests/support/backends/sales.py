@@ -5,8 +5,8 @@ from collections import Counter
 import pytest
 
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import Tender
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import Tender
 from tests.support.backends.example_receiver import Bar
 from tests.support.backends.sale_events import VOUCHER, sale_body
 from tests.support.factory import Wristband

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from mesh.core.currency import currency_of
-from mesh.views.config.document import VenueConfig
+from mesh.payments.formats.currency import currency_of
+from mesh.payments.views.config.document import VenueConfig
 
 YEAR = timedelta(days=365)
 

@@ -21,7 +21,7 @@ SALES = {
 
 def open_courier_page(browser, directory, language="en"):
     """Open the page from files in `directory`, as a device serves it to a browser with this language."""
-    served = load_page("mesh.courier.payments")
+    served = load_page("mesh.payments.courier")
     served[CATALOGUE_PATH] = trio.run(PageCatalogues(served.values(), {}).respond, language)
     html = re.sub(rb'(src|href)="/', rb'\1="', served.pop("/").body)
     (directory / "phone.html").write_bytes(html)

@@ -14,8 +14,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from importlib.resources import files
 from typing import Final
 
-from mesh.core.currency import Currency
-from mesh.entries.catalogue import Catalogue, Product
+from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.formats.currency import Currency
 from mesh.web.pages import SHARED_FILES
 from reader.display.panel_parts import CheckoutStatus, Choice, Light, NightStatus, Panel, ScreenState
 from reader.display.translation import ENGLISH, Translator

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from mesh.shell.service.program import ACCESS_POINT
+from mesh.payments.service.program import ACCESS_POINT
 from tests.support.browser.chromium import Chromium, Page
 from tests.support.hardware.wristbands import until_gone
 from tests.support.network.lan import INTERFACE, Host, Lan

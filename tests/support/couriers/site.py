@@ -11,16 +11,16 @@ import trio
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier.load import LOAD_BYTES_MAX
-from mesh.courier.payments.server import PhoneServer
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.office.revoke import revoke, rotate_bundle_key
 from mesh.office.venue import accept_response, build_bootstrap, create_venue, enrol
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.courier.server import PhoneServer
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.views.config.automerge_document import ConfigFields
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
-from mesh.views.config.automerge_document import ConfigFields
 from tests.support.network.http_clients import ask
 
 CASH_SALE = SaleBody(

@@ -5,24 +5,28 @@ from dataclasses import replace
 import trio
 import trio.testing
 
-from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.chain import parse_genesis
-from mesh.core.fiscal_mark import sign_mark
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.offline_limits import Caps
-from mesh.core.online_check import CheckResponse, CheckVerdict, sign_check_response
-from mesh.entries.clocks import ClockOffset, encode_clocks
-from mesh.entries.courier_pickup import Pickup, encode_pickup
-from mesh.entries.health import Fault, Health
-from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact
-from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.rules import RULES_CORROBORATION, encode_rules
-from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.entries.clocks import ClockOffset, encode_clocks
+from mesh.payments.entries.courier_pickup import Pickup, encode_pickup
+from mesh.payments.entries.health import Fault, Health
+from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact
+from mesh.payments.entries.latency_body import Measure, TapTimes, summarise_taps
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.rules import RULES_CORROBORATION, encode_rules
+from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.formats.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    sign_acknowledgement_batch,
+)
+from mesh.payments.formats.fiscal_mark import sign_mark
+from mesh.payments.formats.offline_limits import Caps
+from mesh.payments.formats.online_check import CheckResponse, CheckVerdict, sign_check_response
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.register.voucher_number import make_voucher_number
 from mesh.replication.events import BatchImported
 from mesh.shell.system.runtime import Runtime
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
-from mesh.views.register.voucher_number import make_voucher_number
 from tests.support.factory import LogWriter
 from tests.support.fiscal.acknowledgements import mark_about
 from tests.support.histories.wristbands import BARS, VENUE

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from threading import Thread
 
-from mesh.shell.system import clock
+from mesh.payments.running import clock
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from reader.cli import reader
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane
-from mesh.views.monitoring.latency import LatencyView
+from mesh.payments.views.monitoring.latency import LatencyView
 from tests.support.factory import EnrolledDevice, LogWriter
 
 

@@ -4,17 +4,17 @@ import random
 from types import SimpleNamespace
 
 from mesh.core.chain import parse_genesis, validate_batch
-from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.clocks import ClockOffset, encode_clocks
-from mesh.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink
-from mesh.entries.wristband_record import key_id
-from mesh.views.config.document import VenueConfig
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.presence import presence_section
-from mesh.views.night.presence_problems import presence_problems
-from mesh.views.night.wording import Wording
+from mesh.payments.entries.clocks import ClockOffset, encode_clocks
+from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.presence import presence_section
+from mesh.payments.views.night.presence_problems import presence_problems
+from mesh.payments.views.night.wording import Wording
 from tests.support.factory import NOON_MS, LogWriter, Venue
 
 VENUE = Venue()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.fiscal_mark import FiscalMark, FiscalState
+from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState
 from tests.support.factory import EnrolledDevice
 
 SYSTEM: Final = "0190c2a1-7d5e-7c3b-9f10-3a5b8c7d9e01"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.fiscal.company import EXAMPLE
-from mesh.views.config.automerge_document import ConfigFields
+from mesh.payments.views.config.automerge_document import ConfigFields
 
 FIELDS = ConfigFields("Champs", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
 RELEASED = """

@@ -10,10 +10,10 @@ from gateway.fiscal.records import Declared, FiscalRecord, records_of
 from gateway.fiscal.settings import Settings
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
-from mesh.views.register.vat import net_amounts
+from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.views.register.vat import net_amounts
 
 PARIS: Final = ZoneInfo("Europe/Paris")
 SOLD_MS: Final = 1_783_192_221_000

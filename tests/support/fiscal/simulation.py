@@ -35,11 +35,11 @@ from gateway.fiscal_trial.server import _json
 from gateway.fiscal_trial.vat import VAT_RATES
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
-from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.core.kinds import Kind, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.receipt_print import PrintBody
-from mesh.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.receipt_print import PrintBody
+from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
+from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.web.http import JSON, Request, Response
 from tests.support.factory import LogWriter, Venue
 from tests.support.fiscal.sales import BEERS, DECLARED, PRICES, SOLD_MS, sold

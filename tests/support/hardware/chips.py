@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass, field, replace
 
-from mesh.core.chip_keys import KEY_NUMBERS, ChipKeys
 from mesh.core.kinds import Role
-from mesh.core.wristband_id import KEYED_SERIAL
-from mesh.entries.wristband_record import PACKED_VERSION, key_id
+from mesh.payments.entries.wristband_record import PACKED_VERSION, key_id
+from mesh.payments.formats.chip_keys import KEY_NUMBERS, ChipKeys
+from mesh.payments.formats.wristband_id import KEYED_SERIAL
 from reader.card import BlankWristband, ValidWristband, next_record, read_card, seal
 from reader.chips.emulator import activate_chip
 from reader.chips.image import CardImage

@@ -9,7 +9,7 @@ import re
 import pytest
 import trio
 
-from mesh.shell.devices.device import open_device
+from mesh.payments.running.device import open_device
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import load_image
 from reader.chips.iso_dep import SELECT_TYPE_4

@@ -1,9 +1,9 @@
 """Seeded histories in which managers sign adjustments, well-founded or not, and the missing entries may turn up."""
 
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from tests.support.factory import LogWriter
 from tests.support.histories.disputes import BROKEN
 from tests.support.histories.payouts import PaidOutHistory

@@ -5,16 +5,16 @@ from dataclasses import replace
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.offline_limits import ConfiguredLimits
 from mesh.core.revocation import parse_revocation
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.rules import RULES_LATEST
-from mesh.entries.wristband_record import RECORD_BYTES, record_hash
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.cases import HeldCases
-from mesh.views.wristbands.cases import find_cases
-from mesh.views.wristbands.resolution import draft_decision
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.wristbands.cases import find_cases
+from mesh.payments.views.wristbands.resolution import draft_decision
 from tests.support.factory import LogWriter, Venue, Wristband
 
 VENUE = Venue()

@@ -6,11 +6,11 @@ from contextlib import suppress
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.views.wristbands.reimbursements import cap_left_minor, spend_branches
-from mesh.views.wristbands.resolution import CannotResolve, draft_decision
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.wristbands.reimbursements import cap_left_minor, spend_branches
+from mesh.payments.views.wristbands.resolution import CannotResolve, draft_decision
 from tests.support.histories.clone_case import MANAGERS, VENUE, ClonedWristband
 from tests.support.replication.network import runs_of
 from tests.support.settlement.auditor import Deliveries

@@ -5,16 +5,16 @@ from contextlib import suppress
 from dataclasses import replace
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
-from mesh.entries.wristband_record import key_id
-from mesh.views.wristbands.cases import NoSuchCase, branch_name
-from mesh.views.wristbands.missing_top_ups import draft_top_up_credit
-from mesh.views.wristbands.number import wristband_number
-from mesh.views.wristbands.other_hands import list_taps, select_dispute
-from mesh.views.wristbands.reimbursements import spend_branches
-from mesh.views.wristbands.resolution import CannotResolve, draft_decision
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.views.wristbands.cases import NoSuchCase, branch_name
+from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
+from mesh.payments.views.wristbands.reimbursements import spend_branches
+from mesh.payments.views.wristbands.resolution import CannotResolve, draft_decision
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband
 from tests.support.replication.network import runs_of

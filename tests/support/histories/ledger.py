@@ -7,8 +7,8 @@ from typing import Final
 
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.wristband_record import record_hash
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.wristband_record import record_hash
 from tests.support.factory import LogWriter, Venue, Wristband
 
 HAPPENS: Final = (

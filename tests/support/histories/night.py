@@ -4,11 +4,11 @@ from collections import Counter
 from types import SimpleNamespace
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import Order, SaleBody, Tender
-from mesh.entries.supplement import Supplement
-from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import Order, SaleBody, Tender
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
 from tests.support.factory import LogWriter
 from tests.support.histories.ledger import Evening as LedgerEvening
 from tests.support.register.money_log import by_tap, cash, line

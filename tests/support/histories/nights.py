@@ -13,9 +13,9 @@ from gateway.settlement.api.service import find_bad_signatures
 from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import BadSignature
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.rules import RULES_DECISIONS, RULES_INITIAL, RULES_LATEST
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from mesh.views.wristbands.reissues import record_after_reissue
+from mesh.payments.entries.rules import RULES_DECISIONS, RULES_INITIAL, RULES_LATEST
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.wristbands.reissues import record_after_reissue
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.histories.ledger import Evening
 from tests.support.histories.revocations import CONTROL, revocations

@@ -1,8 +1,8 @@
 """Managers who pay out balances on what they know, as `tapmesh payouts` does."""
 
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.bank_payout import PayoutMethod, PayoutRef, PayoutReversal, ReversalReason, split_release
-from mesh.views.payable import assess_payable, release_holds
+from mesh.payments.entries.bank_payout import PayoutMethod, PayoutRef, PayoutReversal, ReversalReason, split_release
+from mesh.payments.views.payable import assess_payable, release_holds
 from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband
 from tests.support.histories.disputes import DisputedHistory

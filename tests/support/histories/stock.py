@@ -7,7 +7,7 @@ from collections import Counter
 from typing import Final
 
 from gateway.settlement.accounting.stock import ShopOrderRequest
-from mesh.entries.sale import SaleBody
+from mesh.payments.entries.sale import SaleBody
 from tests.support.factory import LogWriter, Venue
 from tests.support.register.stock import PRODUCTS, Office, Register
 

@@ -3,14 +3,14 @@
 from typing import NamedTuple
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.ticket_code import ticket_id
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.rules import RULES_LATEST
-from mesh.entries.supplement import Supplement
-from mesh.entries.tap_body import TapBody
-from mesh.entries.ticket import CreditPart, TicketList, TicketLoad, encode_ticket_ack
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.entries.ticket import CreditPart, TicketList, TicketLoad, encode_ticket_ack
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
+from mesh.payments.formats.ticket_code import ticket_id
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.night.logs import HeldLogs
 

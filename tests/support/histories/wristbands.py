@@ -19,9 +19,9 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import EntryBatch, parse_genesis
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.entries.tap_body import TapBody
-from mesh.views.wristbands.standing import Conflict, WristbandStatus
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.views.wristbands.standing import Conflict, WristbandStatus
+from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
 
@@ -76,7 +76,7 @@ class Expected:
 
 
 def read(entry: bytes, log: LogWriter) -> list[Tap]:
-    """Reimplement mesh.entries.tap_validation. Return one tap per affected wristband, or none if invalid."""
+    """Reimplement mesh.payments.entries.tap_validation. Return one tap per affected wristband, or none if invalid."""
     _, _, seq, _, _, _, body = cbor2.loads(entry[:-64])
     try:
         tap_id, operation, amount, witness, written, _, *about = cbor2.loads(body)

@@ -10,13 +10,17 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import OfferedBatch
 from mesh.cli import main
-from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.night import CloseBody
-from mesh.entries.rules import RULES_LATEST
-from mesh.entries.staff import Cashier, StaffList
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.entries.night import CloseBody
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.staff import Cashier, StaffList
+from mesh.payments.formats.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    sign_acknowledgement_batch,
+)
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
 

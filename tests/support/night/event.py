@@ -2,14 +2,14 @@
 
 from mesh.core.chain import KnownHead, parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.device.closing import StepWriter, archive_drafts, close_step, follow_step, open_step, reader_night
-from mesh.entries.end import EndBody
-from mesh.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
-from mesh.entries.night_mark import NightMark, SignOffType
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.completeness import measure_nights
-from mesh.views.night.nights import find_nights
-from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
+from mesh.payments.device.closing import StepWriter, archive_drafts, close_step, follow_step, open_step, reader_night
+from mesh.payments.entries.end import EndBody
+from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
+from mesh.payments.entries.night_mark import NightMark, SignOffType
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.completeness import measure_nights
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from tests.support.factory import NOON_MS, LogWriter, Venue
 
 

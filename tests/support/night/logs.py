@@ -2,15 +2,19 @@
 
 from random import Random
 
-from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.chain import parse_genesis
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.money import EventMoney
-from mesh.views.night.nights import find_nights
-from mesh.views.night.wording import Wording
+from mesh.payments.formats.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    sign_acknowledgement_batch,
+)
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.money import EventMoney
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.wording import Wording
 from tests.support.devices.saved_tables import save
 from tests.support.factory import LogWriter
 from tests.support.replication.network import runs_of

@@ -13,8 +13,7 @@ import trio
 
 from mesh.dashboard.feed import ReportFeed
 from mesh.dashboard.server import DashboardServer, open_endpoint
-from mesh.shell.net.network import Endpoint
-from mesh.views.night.report import (
+from mesh.payments.views.night.report import (
     Case,
     CaseTap,
     Contact,
@@ -37,6 +36,7 @@ from mesh.views.night.report import (
     TapLatency,
     ZoneBacklog,
 )
+from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
 
 NOW_MS = 1_940_000_000_000

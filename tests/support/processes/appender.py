@@ -6,8 +6,8 @@ import click
 
 from mesh.commands.output import exit_on_error
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.tap_body import AbortBody
-from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.service.program import Program, ProgramOptions, device_options, run_program
 
 
 @click.command()

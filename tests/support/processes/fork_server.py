@@ -40,15 +40,15 @@ _DEFERRED_IMPORTS = {
     "gateway.cli": ("gateway.own_ledger", "gateway.upstreams.http_client"),
     "gateway.settlement.opening": ("gateway.settlement.postgres.store",),
     "mesh.cli": ("mesh.commands.settings",),
-    "mesh.commands.night": ("mesh.shell.service.night_archive",),
-    "reader.cli": ("reader.program.run", "mesh.courier.payments.policy", "mesh.courier.exchange"),
+    "mesh.commands.night": ("mesh.payments.service.night_archive",),
+    "reader.cli": ("reader.program.run", "mesh.payments.courier.policy", "mesh.courier.exchange"),
     "reader.cli_stall": ("reader.program.run", "reader.program.stall_setup"),
     "reader.cli_wristband": ("reader.chips.emulator",),
 }
 """Slow imports that a module's commands make only when they run."""
 DISK_SPEED_LIMITS = (
-    ("mesh.shell.doctor.device", "FSYNC_MS_GOOD"),
-    ("mesh.shell.service.heartbeats", "SLOW_WRITE_S"),
+    ("mesh.payments.doctor.device", "FSYNC_MS_GOOD"),
+    ("mesh.payments.service.heartbeats", "SLOW_WRITE_S"),
     ("reader.program.disk_check", "WRITE_MS_MAX"),
 )
 """Lifted in the children, since a busy machine slows even a write to memory. Tests of these limits simulate a disk."""

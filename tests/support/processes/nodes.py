@@ -11,8 +11,8 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.tap_body import AbortBody
-from mesh.shell.devices.device import open_device
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.running.device import open_device
 from mesh.testing.virtual import authority as issued
 from tests.support.factory import Venue
 from tests.support.processes.commands import COURIER, LOG, NODE

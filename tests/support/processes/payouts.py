@@ -11,9 +11,9 @@ from types import SimpleNamespace
 from xml.etree import ElementTree as ET
 
 from gateway.guest_page.settings import read_page_settings
-from mesh.core.access_code import access_code
-from mesh.shell.service.night import open_holdings
-from mesh.views.wristbands.number import find_wristband
+from mesh.payments.formats.access_code import access_code
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.wristbands.number import find_wristband
 from tests.support.bank_files import pain001_schema
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import Guest, Html

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.kinds import Kind
-from mesh.entries.tap_body import decode_tap
-from mesh.shell.storage.read_only import inspect_directory
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.storage.read_only import inspect_directory
 from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
 from tests.support.network.lan import Host

@@ -7,10 +7,10 @@ from unittest.mock import patch
 import click
 
 from mesh.commands.output import exit_on_error
+from mesh.payments.service.program import Program, ProgramOptions, device_options, run_program
 from mesh.replication.events import Serve
 from mesh.replication.priority import Priority
 from mesh.shell.net.network import Network
-from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
 
 
 @click.command()

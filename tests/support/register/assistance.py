@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.tap.events import Red
 from tests.support.register.checkout import Chip, Counter, World, reds
 

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from mesh.core.currency import Currency
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
-from mesh.entries.till import ClosingTotals, TillAction, TillBody
-from mesh.views.register.day import BusinessDay, add_entry, day_after
-from mesh.views.register.vat import net_amounts
-from mesh.views.register.z_report import ReportHeading
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.register.day import BusinessDay, add_entry, day_after
+from mesh.payments.views.register.vat import net_amounts
+from mesh.payments.views.register.z_report import ReportHeading
 from tests.support.factory import LogWriter, Venue, Wristband
 
 EUR = Currency("EUR", 2)

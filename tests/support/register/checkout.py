@@ -19,22 +19,22 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 
 from mesh.core.chain import parse_genesis, validate_batch
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.online_check import CheckRequest
-from mesh.core.wristband_id import card_id
-from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, expand, pack
-from mesh.entries.sale import SaleBody, decode_sale
-from mesh.entries.supplement import Supplement, decode_supplement
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, decode_record, key_id
 from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, expand, pack
+from mesh.payments.entries.sale import SaleBody, decode_sale
+from mesh.payments.entries.supplement import Supplement, decode_supplement
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, decode_record, key_id
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.online_check import CheckRequest
+from mesh.payments.formats.wristband_id import card_id
+from mesh.payments.views.register.card_refunds import CardRefundsView
+from mesh.payments.views.register.vouchers import Redemption, VouchersView
+from mesh.payments.views.tickets.credit import TicketCredit
+from mesh.payments.views.wristbands.caps import TillTotals
+from mesh.payments.views.wristbands.standing import WristbandStanding
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.trust import TrustView
-from mesh.views.register.card_refunds import CardRefundsView
-from mesh.views.register.vouchers import Redemption, VouchersView
-from mesh.views.tickets.credit import TicketCredit
-from mesh.views.wristbands.caps import TillTotals
-from mesh.views.wristbands.standing import WristbandStanding
-from mesh.views.wristbands.view import WristbandsView
 from reader.card import BLANK_SLOT, seal
 from reader.orders.intent import Basket, IntentDraft, OpenIntent, SalesState, decode_open_intents
 from reader.orders.order import CheckoutOrder

@@ -2,12 +2,12 @@
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
-from mesh.entries.supplement import Supplement
-from mesh.entries.till import TillAction, TillBody
-from mesh.views.register.day import business_days
-from mesh.views.register.vat import net_amount
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.till import TillAction, TillBody
+from mesh.payments.views.register.day import business_days
+from mesh.payments.views.register.vat import net_amount
 from tests.support.factory import LogWriter
 
 

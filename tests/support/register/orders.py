@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine
 from reader.display.lines import format_line
 from reader.display.panel_parts import Panel
 from reader.display.panels import transient_panel

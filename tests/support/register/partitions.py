@@ -17,12 +17,12 @@ from dataclasses import replace
 
 from gateway.settlement.api.service import build_batch, sign_decision
 from gateway.settlement_api import OfferedBatch
-from mesh.core.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits
 from mesh.core.revocation import parse_revocation
-from mesh.views.device_views import DeviceViews
+from mesh.payments.formats.acknowledgement_batch import sign_acknowledgement_batch
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.device_views import DeviceViews
 from reader.orders.intent import SalesState
 from reader.tap.checkout import Checkout
 from reader.tap.events import TapNotice

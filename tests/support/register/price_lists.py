@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.entries.catalogue import Product
+from mesh.payments.entries.catalogue import Product
 
 CUP: Final = 900
 """The product number of the deposit cup."""

@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 import trio
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import LogFlag
-from mesh.entries.receipt_print import decode_print
-from mesh.entries.sale import Order, SaleBody
-from mesh.shell.devices.device import open_device
-from mesh.views.config.automerge_document import ConfigFields, FiscalCountry, make_initial_change
+from mesh.payments.entries.receipt_print import decode_print
+from mesh.payments.entries.sale import Order, SaleBody
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import open_device
+from mesh.payments.views.config.automerge_document import ConfigFields, FiscalCountry, make_initial_change
 from reader.register import printer as driver
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
-from mesh.entries.stock import Delivery
+from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.entries.stock import Delivery
 from tests.support.factory import LogWriter, Venue
 
 PRODUCTS = (Product(1, "Beer", "", 650, None), Product(2, "Fries", "", 400, None))

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Role
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import SaleBody, Tender, decode_sale
-from mesh.views.device_views import DeviceViews
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import SaleBody, Tender, decode_sale
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.device_views import DeviceViews
 from reader.register.own_sales import SaleHistory
 from reader.register.refund_selection import RefundRequest, build_refund
 from reader.screen.command_parser import normalise_command, parse_command

@@ -8,9 +8,9 @@ from unittest.mock import patch
 from babel.messages.extract import extract_from_file
 
 from mesh.core.kinds import Operation
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckVerdict
 from mesh.messages import _, capitalise, render, sentences
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckVerdict
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.display.panels import steady_panel, transient_panel
 from reader.messages import NOT_CHARGED

@@ -17,7 +17,9 @@ import trio
 
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.tap_body import AbortBody
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.running.notices import DeviceNotice, PeerDisconnected
 from mesh.replication.messages import (
     WIRE_VERSION,
     Announce,
@@ -28,8 +30,6 @@ from mesh.replication.messages import (
     decode_message,
     encode_message,
 )
-from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.notices import DeviceNotice, PeerDisconnected
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context

@@ -29,6 +29,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement
 from mesh.device.outbox import Outbox
 from mesh.limits import BATCH_ENTRIES_MAX, KEEPALIVE_S
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.ports import Chunk
 from mesh.replication import events
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
@@ -36,7 +37,6 @@ from mesh.replication.digest_exchange import COMPARE_PAUSE_S_MAX
 from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, Hello, Message, decode_message, encode_message
 from mesh.replication.node import Node
-from mesh.views.wristbands.view import WristbandsView
 from tests.support.factory import EnrolledDevice, LogWriter
 
 STEP_S: Final = 0.05

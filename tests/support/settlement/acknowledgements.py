@@ -1,6 +1,6 @@
 """Builds the ledger's acknowledgement of a log."""
 
-from mesh.core import acknowledgement
+from mesh.payments.formats import acknowledgement
 
 
 def receipt_about(log, device):

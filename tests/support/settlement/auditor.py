@@ -21,10 +21,10 @@ from mesh.core.entry import Entry, decode_entry
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.revocation import parse_revocation
-from mesh.entries.wristband_record import key_id
 from mesh.office.tickets.books import TicketBooks
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.account import Basis
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.account import Basis
 from tests.support.factory import LogWriter
 from tests.support.paths import TREE
 

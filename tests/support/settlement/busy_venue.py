@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import trio
 
-from mesh.shell.service.status_socket import connect_status
+from mesh.payments.service.status_socket import connect_status
 from tests.support.deadline import DEADLINE_S
 from tests.support.network.load_balancer import BACKENDS, GATEWAY_WITH_NAMES
 from tests.support.processes.commands import CATALOGUE, TAPMESH

@@ -1,9 +1,13 @@
 """Ledger epochs, their successions, and the acknowledgements signed in them."""
 
-from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
-from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.kinds import Role
-from mesh.core.succession import sign_succession
+from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.payments.formats.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    sign_acknowledgement_batch,
+)
+from mesh.payments.formats.succession import sign_succession
 from tests.support.factory import Venue
 
 VENUE = Venue()

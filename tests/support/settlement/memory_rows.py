@@ -10,10 +10,10 @@ from typing import Any
 from gateway.settlement.accounting import rows
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
-from mesh.entries.transaction import Transaction
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.lists.stock import StockMovement
-from mesh.views.wristbands.account import ConflictBranches
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.lists.stock import StockMovement
+from mesh.payments.views.wristbands.account import ConflictBranches
 
 KEY_FIELDS = {
     rows.LogRow: 1,

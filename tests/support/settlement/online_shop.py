@@ -14,9 +14,9 @@ from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Lane
-from mesh.shell.devices.device import open_device
+from mesh.payments.running.device import open_device
+from mesh.payments.storage.read_only import inspect_directory
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.storage.read_only import inspect_directory
 from tests.support.deadline import DEADLINE_S
 from tests.support.network.openapi import check_shop
 from tests.support.processes.commands import CATALOGUE, SETTLEMENT, STOCK

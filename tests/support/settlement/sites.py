@@ -17,8 +17,8 @@ from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.entry import Position
 from mesh.core.kinds import Role
+from mesh.payments.running.device import open_device
 from mesh.replication.events import BatchImported
-from mesh.shell.devices.device import open_device
 
 
 class Sites:

@@ -11,7 +11,7 @@ from gateway.settlement.postgres.schema import create_ledger
 from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
-from mesh.shell.service.settings import SETTINGS_FILE
+from mesh.payments.service.settings import SETTINGS_FILE
 
 _LEDGER_TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = '{schema}' AND tablename NOT IN ('store', 'lease')"
 

@@ -11,11 +11,11 @@ from gateway.settlement_api import OfferedBatch
 from mesh.cli import main
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.rules import RULES_LATEST
-from mesh.entries.sale import LineKind, Order, SaleBody, Tender
-from mesh.shell.service.night import open_holdings
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband

@@ -15,10 +15,10 @@ from gateway.forwarding.settlement import DeviceLogs
 from gateway.settlement.api.app import ServiceEvents, run_settlement
 from gateway.settlement.storage.backups import back_up
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
-from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.device.upgrades import UpgradeTracker
 from mesh.limits import ACK_DELAY_S_MAX
+from mesh.payments.device.upgrades import UpgradeTracker
+from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
 
 
 class Site:

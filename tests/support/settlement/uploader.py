@@ -9,8 +9,8 @@ from nacl.signing import SigningKey
 
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
-from mesh.core.acknowledgement import verify_acknowledgement
 from mesh.errors import PeerError
+from mesh.payments.formats.acknowledgement import verify_acknowledgement
 from mesh.shell.identity.keys import load_identity, load_private_key
 from tests.support.factory import EnrolledDevice, LogWriter, Wristband
 

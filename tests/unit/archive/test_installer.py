@@ -19,7 +19,7 @@ from installer.system import Failed, Refused
 from installer.versions import Versions
 
 from gateway.settlement.api.state import ServiceState
-from mesh.shell.service.status_socket import SOCKET_FILE, serve_status
+from mesh.payments.service.status_socket import SOCKET_FILE, serve_status
 
 READER, DASHBOARD = "tapmesh-reader@bar.service", "tapmesh-dashboard@bar.service"
 

@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from gateway.forward import Forwarder, LocalHead, MissingRange, SentBatch, Upload, UploadPacer
 from gateway.forwarding.acknowledgements import AcknowledgementQueue
 from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, LogHeads, OfferedBatch, encode_upload
-from mesh.core.acknowledgement import sign_acknowledgement, verify_acknowledgement
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.limits import ACK_DELAY_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_RETRY_S_MAX
+from mesh.payments.formats.acknowledgement import sign_acknowledgement, verify_acknowledgement
 from tests.support.factory import LogWriter, Venue
 from tests.support.settlement.acknowledgements import receipt_about
 

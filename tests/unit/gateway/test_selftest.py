@@ -17,13 +17,13 @@ from gateway.selftest.web_shop import ShopClient
 from gateway.settlement.accounting.stock import ProductStock
 from gateway.settlement.file_store import FileStore
 from gateway.settlement.sqlite_store import SqliteLedger
-from mesh.core.currency import currency_of
 from mesh.core.kinds import Kind, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import SaleBody, Tender
-from mesh.spreadsheets.prices import read_prices
-from mesh.spreadsheets.stock import read_stock
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.office.spreadsheets.prices import read_prices
+from mesh.office.spreadsheets.stock import read_stock
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import SaleBody, Tender
+from mesh.payments.formats.currency import currency_of
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.factory import Venue
 from tests.support.register.stock import Office, Register, cash_sale, offered
 

@@ -4,6 +4,8 @@ import pickle
 import subprocess
 import sys
 from importlib import import_module
+from importlib.util import find_spec
+from pkgutil import walk_packages
 
 import pytest
 
@@ -14,6 +16,12 @@ def test_an_old_path_is_the_current_module():
     for old, current in MOVED_MODULES.items():
         assert import_module(old) is import_module(current)
         assert import_module(old).__spec__.name == current
+
+
+def test_every_module_of_a_moved_package_is_loaded_once():
+    for old, current in MOVED_MODULES.items():
+        for found in walk_packages(getattr(import_module(current), "__path__", []), f"{current}."):
+            assert import_module(old + found.name.removeprefix(current)) is import_module(found.name)
 
 
 def test_no_old_name_was_reused_for_something_else():
@@ -30,6 +38,15 @@ import mesh.views.cards
 from mesh.views import cards
 from mesh.views.borne import *
 assert mesh.views.cards is cards and cards.CardsView and bear and BorneBody
+from mesh.core import currency, entry
+from mesh.views.membership import trust
+from mesh.views.night import report
+import mesh.payments.views.night.report, mesh.replication.trust
+assert report is mesh.payments.views.night.report and trust is mesh.replication.trust
+assert currency is mesh.payments.formats.currency
+import sys
+assert all(sys.modules[one.__name__] is one for name, one in sys.modules.items() if name.startswith("mesh"))
+assert not [name for name, one in sys.modules.items() if one.__name__.startswith(("mesh.views", "mesh.entries"))]
 """
     subprocess.run([sys.executable, "-W", "error", "-c", program], check=True)
 
@@ -43,3 +60,4 @@ def test_unknown_names_still_fail():
         _ = import_module("mesh.limits").missing
     with pytest.raises(ModuleNotFoundError):
         import_module("mesh.views.missing")
+    assert find_spec("mesh.views.missing") is None

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, key_id
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
+from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, key_id
 from reader import card
 from tests.support.factory import EnrolledDevice, Venue
 from tests.support.register.checkout import EUR

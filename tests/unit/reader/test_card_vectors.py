@@ -10,8 +10,8 @@ import pytest
 from nacl.signing import SigningKey
 
 from mesh.core.signing import Domain, encode_statement
-from mesh.entries.packed_record import derive_chip_password, derive_wristband_key, expand, pack
-from mesh.entries.wristband_record import WristbandRecord, decode_record, is_writer, key_id, record_hash
+from mesh.payments.entries.packed_record import derive_chip_password, derive_wristband_key, expand, pack
+from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_writer, key_id, record_hash
 from reader import card
 
 VECTORS: dict[str, Any] = json.loads((Path(__file__).parents[2] / "vectors" / "card.json").read_text())

@@ -12,9 +12,9 @@ from dataclasses import replace
 import pytest
 from click.testing import CliRunner
 
-from mesh.core.wristband_id import card_id
-from mesh.entries.packed_record import derive_chip_password, expand
-from mesh.entries.wristband_record import NO_PARENT, WristbandRecord
+from mesh.payments.entries.packed_record import derive_chip_password, expand
+from mesh.payments.entries.wristband_record import NO_PARENT, WristbandRecord
+from mesh.payments.formats.wristband_id import card_id
 from reader import cli
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image

@@ -7,9 +7,9 @@ from collections import defaultdict
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import NONCE_BYTES
 from mesh.limits import CHECK_TIMEOUT_S
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import NONCE_BYTES
 from mesh.testing.people.books.truth import Purpose, Write
 from mesh.testing.people.counter import NO_MISHAP, Mishap, describe, is_notice
 from mesh.testing.people.station import Chip, Station, Tear

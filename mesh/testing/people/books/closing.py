@@ -9,7 +9,6 @@ from pathlib import Path
 
 from gateway.settlement.reports.summary import closing_summary
 from mesh.core.kinds import Kind
-from mesh.entries.night_mark import SignOffType
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.earlier_runs import NO_RUNS, check_earlier_runs, recovery_logs
 from mesh.office.payouts.payee import Payee
@@ -24,6 +23,9 @@ from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import draft_assignment, name_trader
 from mesh.office.traders.statement import WHOLE_EVENT
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.losses import LossReason
 from mesh.testing.people.books.festival import Festival
 from mesh.testing.people.books.truth import BooksAssertion, Bounds, proven_change
 from mesh.testing.people.evening import Step
@@ -33,8 +35,6 @@ from mesh.testing.people.payouts.truth import Bank
 from mesh.testing.people.station import Chip, Station, complete
 from mesh.testing.people.truth import Violation, euros
 from mesh.testing.venue_sim.wristband import wristband_id_of
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.losses import LossReason
 
 
 class Closing:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.night_mark import SignOffType
-from mesh.entries.packed_record import MAC_RECORD_BYTES
 from mesh.office.adjustments.manual import plan_cancellation
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, adjustment_id
 from mesh.office.sign_off import sign_off
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
+from mesh.payments.views.adjusting import Verdict
 from mesh.testing.people.books.cashiers import Cashiers
 from mesh.testing.people.books.truth import BooksAssertion
 from mesh.testing.people.counter import Counters
@@ -20,7 +21,6 @@ from mesh.testing.people.station import Chip, Station, complete
 from mesh.testing.people.truth import Violation, Wristband
 from mesh.testing.people.venue import Venue
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
-from mesh.views.adjusting import Verdict
 from reader.card import BLANK_SLOT
 from reader.register.last_top_up import find_last_top_up
 from reader.tap.commands import NewOrder

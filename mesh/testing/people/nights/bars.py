@@ -8,13 +8,13 @@ from typing import Final
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
-from mesh.device import closing
-from mesh.device.history import find_recovered
-from mesh.entries.end import end_bodies
-from mesh.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
+from mesh.payments.device import closing
+from mesh.payments.device.history import find_recovered
+from mesh.payments.entries.end import end_bodies
+from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
+from mesh.payments.views.night.division import DeviceNight
+from mesh.payments.views.night.inferred import inferred_nights
 from mesh.testing.people.station import Station, complete
-from mesh.views.night.division import DeviceNight
-from mesh.views.night.inferred import inferred_nights
 from reader.program.closing import announce_closing, announce_opening
 
 

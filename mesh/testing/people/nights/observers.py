@@ -6,18 +6,18 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, cast
 
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.faults import LocalState
+from mesh.payments.views.night.provisional import find_finality
+from mesh.payments.views.night.report import DeviceState, NightReport, Severity
 from mesh.testing.people.nights.site import Site, holder
 from mesh.testing.people.nights.truth import NightAssertion
 from mesh.testing.people.station import Station
 from mesh.testing.people.truth import euros
 from mesh.testing.virtual.clock import START_UNIX_MS
-from mesh.views.night.assemble import night_report
-from mesh.views.night.faults import LocalState
-from mesh.views.night.provisional import find_finality
-from mesh.views.night.report import DeviceState, NightReport, Severity
 
 if TYPE_CHECKING:
-    from mesh.views.night.holdings import Holdings
+    from mesh.payments.views.night.holdings import Holdings
 
 
 def _ledger_holdings(site: Site) -> object:

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from mesh.core.kinds import Kind
-from mesh.device.closing import archive_drafts
-from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
 from mesh.office.cutoff.plan import CutoffPreset, plan_cutoff
 from mesh.office.device_history import read_history
 from mesh.office.sign_off import end_event, sign_off
+from mesh.payments.device.closing import archive_drafts
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.testing.people.nights.observers import Observer
 from mesh.testing.people.nights.site import Reader, Site, holder
 from mesh.testing.people.nights.truth import Archive, Close, WriteOff
 from mesh.testing.people.station import complete
-from mesh.views.night.nights import find_nights
-from mesh.views.night.sign_off import draft_sign_off, sign_off_entries
 
 
 class Office:

@@ -11,11 +11,11 @@ from itertools import count
 from typing import Final
 
 from gateway.office.commands.night_sign_off import close_for, write_off
+from mesh.payments.views.night.report import NightReport, Severity
 from mesh.testing.people.nights.observers import Observer
 from mesh.testing.people.nights.office import Office
 from mesh.testing.people.nights.site import Reader, Site
 from mesh.testing.people.nights.truth import NightAssertion
-from mesh.views.night.report import NightReport, Severity
 
 READINGS_MAX: Final = 12
 _OFFICE_COMMAND: Final = re.compile(r"run at the office: (tapmesh .*)$")

@@ -10,9 +10,9 @@ from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import NONCE_BYTES
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import NONCE_BYTES
+from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.testing.people.network import Network
 from mesh.testing.people.nights.bars import RELEASES, Bar, Closed
 from mesh.testing.people.nights.truth import Close, Diary, Holder, Life, NightAssertion, Record, Sale

@@ -15,7 +15,6 @@ from typing import Final
 from stdnum import iban
 
 from mesh.core.kinds import SELLING, Kind, Operation
-from mesh.entries.night_mark import SignOffType
 from mesh.errors import LocalError
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.commitments import Commitments
@@ -28,6 +27,10 @@ from mesh.office.payouts.run_limits import RunLimits, apply_limits
 from mesh.office.payouts.runs import Run, find_runs, select_run, short_id
 from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.office.sign_off import end_event, sign_off
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.testing.people.counter import NO_MISHAP
 from mesh.testing.people.evening import PAYOUT, Evening, Step
 from mesh.testing.people.payouts.desk import Crash, Desk
@@ -35,9 +38,6 @@ from mesh.testing.people.payouts.truth import Bank
 from mesh.testing.people.station import Station, complete
 from mesh.testing.people.truth import Flow, Violation
 from mesh.testing.people.venue import Venue
-from mesh.views.device_views import DeviceViews
-from mesh.views.night.nights import current_night, find_nights
-from mesh.views.wristbands.payouts import PayoutState
 from reader.tap.commands import NewOrder
 
 COMMITMENTS: Final = Commitments(bytes(32))

@@ -14,7 +14,7 @@ from mesh.testing.people.station import Station
 from mesh.testing.people.venue import Venue
 
 if TYPE_CHECKING:
-    from mesh.views.night.holdings import Holdings
+    from mesh.payments.views.night.holdings import Holdings
 
 
 class Crash(Exception):

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from mesh.core.kinds import Operation
 from mesh.office.tickets.charges import plan_charges
+from mesh.payments.views.wristbands.number import NoSuchWristband, wristband_number
 from mesh.testing.people.books.festival import BLANK_SLOTS, Festival
 from mesh.testing.people.books.truth import Purpose
 from mesh.testing.people.evening import Step, pick
@@ -19,7 +20,6 @@ from mesh.testing.people.tickets.truth import Order
 from mesh.testing.people.truth import Wristband
 from mesh.testing.people.venue import Venue
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
-from mesh.views.wristbands.number import NoSuchWristband, wristband_number
 from reader.register.drawer import RegisterError
 from reader.register.reissue import CannotReissue, parse_account_command
 from reader.tap.commands import NewOrder

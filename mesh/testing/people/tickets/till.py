@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, cast
 
 import trio
 
-from mesh.shell.service.tickets import acknowledge_ticket_lists
+from mesh.payments.service.tickets import acknowledge_ticket_lists
 from mesh.testing.people.station import Station
 from reader.register.tickets import build_load
 from reader.screen.ticket_scans import find_ticket
 from reader.tap.commands import NewOrder
 
 if TYPE_CHECKING:
-    from mesh.shell.devices.device import Device
+    from mesh.payments.running.device import Device
 
 
 def scan(till: Station, code: str) -> NewOrder:

@@ -17,8 +17,8 @@ from gateway.upstreams.addresses import parse_upstreams
 from gateway.upstreams.postgres import PostgresAddress
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Role
-from mesh.entries.bank_payout import ReversalReason
-from mesh.entries.manager_adjustment import Reason
+from mesh.payments.entries.bank_payout import ReversalReason
+from mesh.payments.entries.manager_adjustment import Reason
 from tests.support.backends.postgres import SUMS, tell
 from tests.support.factory import LogWriter
 from tests.support.histories.adjustments import AdjustedHistory, adjust, fill

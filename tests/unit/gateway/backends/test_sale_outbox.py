@@ -11,10 +11,10 @@ from gateway.backends.local_ledger import open_local_ledger
 from gateway.backends.webhook import encode_events
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import DiscountReason, LineKind, OrderLine, Tender
-from mesh.entries.supplement import Supplement
 from mesh.limits import SALE_LINES_MAX
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import DiscountReason, LineKind, OrderLine, Tender
+from mesh.payments.entries.supplement import Supplement
 from tests.support.backends.sale_events import (
     BEER,
     SALES,

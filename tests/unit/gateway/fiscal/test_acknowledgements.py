@@ -16,12 +16,12 @@ from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.fiscal_connection import FISCAL_ACKS_FILE
 from gateway.settlement_api import StatementPage, decode_statement_page
-from mesh.core.fiscal_mark import BadMark, FiscalState, sign_mark, verify_mark
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import StorageError
 from mesh.limits import FISCAL_MARK_DELAY_S_MAX
-from mesh.shell.devices.device import open_device
-from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, make_change, make_initial_change
+from mesh.payments.formats.fiscal_mark import BadMark, FiscalState, sign_mark, verify_mark
+from mesh.payments.running.device import open_device
+from mesh.payments.views.config.automerge_document import NO_FISCAL, ConfigEdit, make_change, make_initial_change
 from mesh.web.http import Request
 from tests.support.factory import EnrolledDevice, LogWriter, Venue
 from tests.support.fiscal.acknowledgements import mark_about

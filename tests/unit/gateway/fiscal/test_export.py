@@ -15,7 +15,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import Order, SaleBody
+from mesh.payments.entries.sale import Order, SaleBody
 from tests.support.factory import NOON_MS, LogWriter, Venue
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.programs import run_ok

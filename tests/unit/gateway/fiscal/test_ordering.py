@@ -11,10 +11,10 @@ from gateway.fiscal.ordering import MoneyLog, order_sales
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.receipt_print import PrintBody
-from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
-from mesh.entries.till import TillAction, TillBody
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.receipt_print import PrintBody
+from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.entries.till import TillAction, TillBody
 from tests.support.factory import LogWriter, Venue
 
 VENUE: Final = Venue()

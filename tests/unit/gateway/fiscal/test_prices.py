@@ -7,8 +7,8 @@ import pytest
 from gateway.fiscal.client import BadApiAddress, parse_api_address
 from gateway.fiscal.prices import validate_french_prices
 from gateway.fiscal.settings import BadFiscalSetting, Settings
-from mesh.core.currency import Currency
-from mesh.spreadsheets.prices import BadPrices, read_prices
+from mesh.office.spreadsheets.prices import BadPrices, read_prices
+from mesh.payments.formats.currency import Currency
 
 EURO = Currency("EUR", 2)
 GOOD = "product,price,vat,deposit\nBeer,6.50,20,1.00\nFries,4.35,10,\nBar,0,20,\n"

@@ -10,9 +10,9 @@ from gateway.fiscal.payments import build_payments
 from gateway.fiscal.receipt import NamedLine, NoVatCode, VatCodes, build_receipt, system_vat_codes, vat_codes
 from gateway.fiscal.settings import WristbandPayment
 from gateway.fiscal_schema import first_violation
-from mesh.entries.payment_methods import PAYMENT_METHODS
-from mesh.entries.sale import LineKind, OrderLine, Tender
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_TENDERS_MAX
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS
+from mesh.payments.entries.sale import LineKind, OrderLine, Tender
 
 CODES = VatCodes({2000: "STANDARD", 1000: "REDUCED_1"}, "NOT_SUBJECT")
 BEER = OrderLine(LineKind.GOODS, 1, 1, 650, 0, 0, 2000, 650, 542)

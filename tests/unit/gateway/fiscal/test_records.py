@@ -24,9 +24,9 @@ from gateway.fiscal.settings import WristbandPayment
 from gateway.fiscal_schema import first_violation
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.sale import LineKind, Order, SaleBody, Tender, open_amount_line
 from mesh.limits import AMOUNT_MINOR_MAX, PRODUCT_NAME_CHARS_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender, open_amount_line
 from tests.support.fiscal.sales import BEERS, DECLARED, PARIS, PRICES, SOLD_MS, records, sold
 
 AT: Final = "2026-07-04T21:10:21+02:00"

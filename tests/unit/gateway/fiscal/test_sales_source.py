@@ -16,8 +16,8 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import Tender, open_amount_line
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import Tender, open_amount_line
 from tests.support.factory import LogWriter, Venue
 from tests.support.fiscal.sales import BEERS, PRICES, sold
 from tests.support.histories import tickets

@@ -3,9 +3,13 @@
 from random import Random
 
 from gateway.forwarding.batch_schedule import BatchSchedule
-from mesh.core.acknowledgement_batch import AcknowledgedHead, AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import ACK_BATCH_BURST_MAX, ACK_BATCH_INTERVAL_S, ACK_BATCH_LOGS_MAX, ACK_SUFFIX_ENTRIES
+from mesh.payments.formats.acknowledgement_batch import (
+    AcknowledgedHead,
+    AcknowledgementBatch,
+    sign_acknowledgement_batch,
+)
 from tests.support.factory import LogWriter, Venue
 
 LOGS = [number.to_bytes(16) for number in range(1200)]

@@ -10,9 +10,9 @@ from gateway.forwarding.plan import LedgerSource, plan_gateway, plan_upstreams
 from gateway.upstreams import announcements
 from gateway.upstreams.settlement import parse_upstream
 from mesh.core.kinds import Role
-from mesh.core.ledger_address import BadLedgerAddress, parse_ledger_address
+from mesh.payments.formats.ledger_address import BadLedgerAddress, parse_ledger_address
+from mesh.payments.service.program import ProgramOptions
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.program import ProgramOptions
 
 SERVICE, WEBHOOK = "https://192.0.2.20:7443", "json+https://shop.example/taps"
 BOTH = {Role.GATEWAY, Role.SETTLEMENT}

@@ -15,13 +15,13 @@ from gateway.upstreams.settlement import UpstreamRefused, UpstreamUnavailable
 from mesh.core.codec import encode
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest
-from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest
+from mesh.payments.running.notices import DoubleSpendDetected
+from mesh.payments.views.wristbands.evidence import make_proof
 from mesh.replication import ingest
-from mesh.shell.devices.notices import DoubleSpendDetected
-from mesh.views.wristbands.evidence import make_proof
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.settlement.memory_rows import MemoryRows

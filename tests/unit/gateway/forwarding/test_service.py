@@ -6,8 +6,8 @@ import trio
 
 from gateway.forwarding.plan import plan_upstreams
 from gateway.forwarding.service import forward
-from mesh.shell.devices.device import open_device
-from mesh.shell.service.program import Program, ProgramOptions, report_state
+from mesh.payments.running.device import open_device
+from mesh.payments.service.program import Program, ProgramOptions, report_state
 from mesh.shell.system.output import Output
 from tests.support.devices.checkpoints import GATEWAY, deliver, office_log, run_virtually, runtime
 from tests.support.replication.network import runs_of

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from gateway.forwarding.settlement import DeviceLogs
-from mesh.core.acknowledgement import sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.shell.devices.device import open_device
+from mesh.payments.formats.acknowledgement import sign_acknowledgement
+from mesh.payments.running.device import open_device
 from tests.support.factory import LogWriter, Venue
 from tests.support.settlement.acknowledgements import receipt_about
 

@@ -11,9 +11,9 @@ from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.cli import guest_page
 from gateway.guest_page.settings import read_page_settings
 from gateway.office.commands.venue import venue
-from mesh.core.access_code import access_link, printed_code_digest
 from mesh.errors import LocalError
 from mesh.office.payouts.guest_page import office_token
+from mesh.payments.formats.access_code import access_link, printed_code_digest
 from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, Guest, create_office
 

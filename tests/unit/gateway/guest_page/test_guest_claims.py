@@ -4,7 +4,6 @@ import pytest
 
 from gateway.guest_page import office_api
 from mesh.core.kinds import Role
-from mesh.entries.bank_payout import ReversalReason
 from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
 from mesh.office.payouts import guest_page as client_module
 from mesh.office.payouts.claim import without_corrected
@@ -13,6 +12,7 @@ from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.planning import REASON_TEXTS, HeldBack, Plan
 from mesh.office.payouts.selection import StoredClaim
+from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.shell.identity.authority import create_authority
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 

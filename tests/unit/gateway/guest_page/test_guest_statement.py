@@ -9,8 +9,8 @@ from gateway.office.text.cases import history_lines
 from gateway.office.text.cases_json import history_document
 from gateway.settlement.postgres.connection import VenueDatabase
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from tests.support.factory import Wristband, seal
 from tests.support.guest_page import BEER, Guest, GuestEvent
 from tests.support.settlement.stores import PostgresLedgers

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from gateway.office.acknowledged import AcknowledgedWarnings, warning_keys
-from mesh.shell.service.night import read_night
-from mesh.views.night.report import Problem, Severity
+from mesh.payments.service.night import read_night
+from mesh.payments.views.night.report import Problem, Severity
 from tests.support.night.reports import troubled_night
 from tests.support.office import running_office
 from tests.support.processes.deployment import create_office, enrol

@@ -12,12 +12,12 @@ from gateway.office import sales_reader
 from gateway.office.charts import chart_by_hour
 from gateway.office.pages import payouts
 from mesh.core.kinds import Kind
-from mesh.entries.manager_adjustment import Reason
-from mesh.entries.till import TillAction, TillBody
 from mesh.office.payouts.directory import DirectoryOffice
-from mesh.shell.service.night_archive import ARCHIVED_FILE
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.till import TillAction, TillBody
+from mesh.payments.service.night_archive import ARCHIVED_FILE
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter
 from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office

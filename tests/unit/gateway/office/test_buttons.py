@@ -14,9 +14,9 @@ from gateway.office.pages import ROUTES
 from gateway.office.progress import describe_failure
 from mesh.cli import main
 from mesh.errors import LocalError
+from mesh.payments.views.night.remedies import Remedies, at_office
+from mesh.payments.views.night.report import Problem, Severity
 from mesh.remedies import CloseFor, EndEvent, Remedy, Revoke, WriteOff, advise, option
-from mesh.views.night.remedies import Remedies, at_office
-from mesh.views.night.report import Problem, Severity
 from tests.support.paths import TREE
 
 

@@ -7,8 +7,8 @@ from copy import copy
 
 import pytest
 
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband
 from tests.support.night.closing import tapmesh

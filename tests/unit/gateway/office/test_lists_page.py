@@ -8,18 +8,18 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import SaleBody, Tender
-from mesh.entries.staff import hash_pin
 from mesh.office.list_import import import_prices, import_staff
 from mesh.office.lists import ListRejected
 from mesh.office.registry_recovery import confirm_moved
 from mesh.office.settings import new_event_fields
+from mesh.office.spreadsheets.grid import ignore_note
 from mesh.office.state import load_office
 from mesh.office.venue import create_venue
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import SaleBody, Tender
+from mesh.payments.entries.staff import hash_pin
+from mesh.payments.views.register.voucher_number import strip_separators, voucher_value
 from mesh.shell.identity.authority import open_authority
-from mesh.spreadsheets.grid import ignore_note
-from mesh.views.register.voucher_number import strip_separators, voucher_value
 from mesh.web.qr import qr_svg
 from tests.support.devices.replicas import store_logs
 from tests.support.guest_page import OfficeVenue

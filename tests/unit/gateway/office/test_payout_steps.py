@@ -1,7 +1,7 @@
 from types import SimpleNamespace
 
 from gateway.office.payout_steps import Status, payout_steps
-from mesh.views.wristbands.payouts import PayoutState
+from mesh.payments.views.wristbands.payouts import PayoutState
 
 
 def run(name, state, claim):

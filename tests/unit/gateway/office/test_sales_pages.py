@@ -9,13 +9,13 @@ import pytest
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind
-from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.giveaway import Giveaway, GiveawayReason
-from mesh.entries.sale import LineKind, Order, SaleBody, Tender
-from mesh.entries.staff import Cashier, StaffList
-from mesh.entries.till import TillAction, TillBody
+from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
+from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
+from mesh.payments.entries.staff import Cashier, StaffList
+from mesh.payments.entries.till import TillAction, TillBody
+from mesh.payments.views.register.day import business_days
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.views.register.day import business_days
 from tests.support.devices.replicas import store_logs
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office

@@ -13,9 +13,9 @@ from gateway.office.replica import Loader, StillLoading
 from mesh.core.kinds import Role
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue
+from mesh.payments.storage.stored_state import open_stored_state
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
-from mesh.shell.storage.stored_state import open_stored_state
 from mesh.shell.system.wal import wal_bytes
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.replicas import store_logs

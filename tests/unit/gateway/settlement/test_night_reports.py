@@ -18,12 +18,12 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.contacts import CONTACTS_FILE, ContactLog, keep_contacts_saved, read_contacts
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.heartbeat import Heartbeat
-from mesh.entries.night import EVERY_NIGHT, WriteOffBody
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.shell.service.night import read_night
-from mesh.shell.service.status_text import format_duration
-from mesh.shell.storage import stored_finality
+from mesh.payments.entries.heartbeat import Heartbeat
+from mesh.payments.entries.night import EVERY_NIGHT, WriteOffBody
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.service.night import read_night
+from mesh.payments.service.status_text import format_duration
+from mesh.payments.storage import stored_finality
 from tests.support.factory import NOON_MS, Wristband
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.programs import eventually

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.shell.service.night import open_holdings
-from mesh.views.night.assemble import night_report
-from mesh.views.night.wristbands import TapReader
-from mesh.views.wristbands.statement import wristband_statement
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.wristbands import TapReader
+from mesh.payments.views.wristbands.statement import wristband_statement
 from tests.support.night.closing import tapmesh
 from tests.support.settlement.trader_event import Stall, TraderEvent
 

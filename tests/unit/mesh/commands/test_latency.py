@@ -4,8 +4,8 @@ import pytest
 
 from mesh.commands.latency import LatencyReport, ReaderLookupError, reader_lines, report_lines
 from mesh.core.kinds import Role
-from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
-from mesh.views.monitoring.latency import LatencyView
+from mesh.payments.entries.latency_body import Measure, TapTimes, summarise_taps
+from mesh.payments.views.monitoring.latency import LatencyView
 from tests.support.devices.latency import everything, told
 from tests.support.factory import Venue
 

@@ -10,13 +10,13 @@ import trio
 from click.testing import CliRunner
 
 from mesh.cli import main
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.catalogue import Catalogue, Product
 from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.office.manager import open_manager
+from mesh.office.spreadsheets.prices import read_prices
 from mesh.office.state import load_office
-from mesh.spreadsheets.prices import read_prices
+from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.formats.currency import Currency
 from reader.program.stall import make_stall
 from tests.support.processes.terminal import on_terminal
 

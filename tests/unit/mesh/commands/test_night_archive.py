@@ -10,12 +10,12 @@ import pytest
 from mesh.core.entry import decode_entry
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.shell.archive import archive as archive_module
-from mesh.shell.archive.container import ARCHIVE_BYTES_MAX, create_signed_zip
-from mesh.shell.archive.logs import log_member
-from mesh.shell.archive.manifest import decode_manifest
-from mesh.shell.service.night import open_holdings
-from mesh.views.config.automerge_document import ConfigEdit, make_change
+from mesh.payments.archive import archive as archive_module
+from mesh.payments.archive.container import ARCHIVE_BYTES_MAX, create_signed_zip
+from mesh.payments.archive.logs import log_member
+from mesh.payments.archive.manifest import decode_manifest
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.night.closing import ID_KEY, MAC_KEY, PIN_HASH, ClosingNight, tapmesh
 from tests.support.settlement.auditor import AUDITOR

@@ -7,9 +7,9 @@ from click.testing import CliRunner
 
 from mesh.commands.report import report
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS
-from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS
+from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue
 

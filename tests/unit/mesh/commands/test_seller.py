@@ -6,12 +6,12 @@ from click.testing import CliRunner
 
 from gateway.office.commands.venue import venue
 from mesh.commands.list_import import ImportDialogue
-from mesh.core.currency import Currency
 from mesh.office.seller import seller_changes, vat_number_warning
 from mesh.office.venue import edit_document
-from mesh.shell.doctor.checks import ExaminedDevice
-from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit
-from mesh.views.config.seller import missing_seller_warning
+from mesh.payments.doctor.checks import ExaminedDevice
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.config.automerge_document import NO_FISCAL, ConfigEdit
+from mesh.payments.views.config.seller import missing_seller_warning
 from reader.program.stall_setup import StallSetup, create_stall, update_stall
 from tests.support.night.closing import tapmesh
 from tests.support.processes.programs import unwrap

@@ -15,9 +15,9 @@ from gateway.office.commands.publish import sync_with_devices
 from mesh.cli import main
 from mesh.commands import options
 from mesh.office.venue import edit_document
+from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.lock import share_directory
-from mesh.views.config.automerge_document import ConfigEdit
 from tests.support.night.closing import tapmesh
 
 OFFLINE = "--no-mdns --interface 127.0.0.1"

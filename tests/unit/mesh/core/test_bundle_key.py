@@ -15,8 +15,8 @@ from mesh.core.codec import TooLarge, encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, BUNDLE_GENERATION_MAX, ENTRY_BODY_BYTES_MAX
+from mesh.payments.views.membership.bundle_keys import BundleKeysView
 from mesh.replication.trust import TrustView
-from mesh.views.membership.bundle_keys import BundleKeysView
 from tests.support.factory import LogWriter, Venue
 from tests.support.replication.network import runs_of
 

@@ -16,19 +16,19 @@ from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import BatchStatus, HeadsResponse, OfferedBatch, decode_heads, encode_heads
 from mesh import limits
 from mesh.core.kinds import Kind, Lane
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest
 from mesh.core.quota import DEFERRED_PER_LANE_MAX
-from mesh.entries.automerge_change import Change
-from mesh.entries.wristband_record import record_hash
 from mesh.office.cutoff.plan import CutoffPosition
 from mesh.office.revoke import revoke
+from mesh.payments.entries.automerge_change import Change
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest
+from mesh.payments.running.device import QuotaExhausted, open_device
+from mesh.payments.service.status import status_on_disk
+from mesh.payments.views.config.causal_closure import ExclusionReason, causal_closure
 from mesh.replication.anti_entropy import bucket_logs
 from mesh.replication.frontier import Frontier
 from mesh.replication.messages import FrontierPart, Want, encode_message
-from mesh.shell.devices.device import QuotaExhausted, open_device
-from mesh.shell.service.status import status_on_disk
-from mesh.views.config.causal_closure import ExclusionReason, causal_closure
 from reader.program.closing import announce_closing, announce_opening
 from tests.support.devices.office import write_office
 from tests.support.factory import LogWriter, Wristband

@@ -20,9 +20,9 @@ from mesh.core.revocation import (
 )
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.messages import Announce, BatchMessage, Bye
 from mesh.replication.trust import TrustView
-from mesh.views.wristbands.view import WristbandsView
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.batches import FILLER, filled
 from tests.support.replication.network import Puppet, World, runs_of

@@ -8,9 +8,9 @@ import pytest
 from mesh.core.kinds import Role
 from mesh.core.text import LineDecoder
 from mesh.office.planning.plan_file import EXAMPLE, read_plan
+from mesh.payments.service.settings import SETTINGS_FILE, read_settings
 from mesh.shell.identity.keys import load_identity, load_private_key
 from mesh.shell.net.tls import server_context
-from mesh.shell.service.settings import SETTINGS_FILE, read_settings
 from mesh.shell.system.files import read_secret_lines
 from mesh.testing.command.packaged import read_packaged
 from mesh.testing.scenario import load_scenario, parse_scenario

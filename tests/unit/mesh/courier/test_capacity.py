@@ -8,11 +8,11 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import capacity
 from mesh.courier.parcels import ChunkName
-from mesh.courier.payments.key_chunks import key_chunks
 from mesh.courier.snapshot import LogSnapshot
 from mesh.limits import PARCELS_PER_PHONE_MAX as LIMIT
+from mesh.payments.courier.key_chunks import key_chunks
+from mesh.payments.views.monitoring.priority_entries import PriorityEntry
 from mesh.replication.frontier import Frontier
-from mesh.views.monitoring.priority_entries import PriorityEntry
 from tests.support.couriers.site import Office, Phone
 from tests.support.factory import LogWriter, Venue
 

@@ -6,9 +6,9 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import exchange
 from mesh.courier.parcels import parse_chunk_name
-from mesh.courier.payments.keyring import Keyring
 from mesh.courier.priorities import CELL_ENTRIES
 from mesh.limits import BRANCHES_PER_LOG_MAX
+from mesh.payments.courier.keyring import Keyring
 from mesh.replication.events import BatchImported
 from mesh.shell.storage.store import BatchStore
 from tests.support.couriers.site import Office, Phone, ReleasedPhone

@@ -11,7 +11,7 @@ import pytest
 from mesh.dashboard.page import render_page
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
-from mesh.views.night.report import DeviceState, Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
+from mesh.payments.views.night.report import DeviceState, Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
 from tests.support.night.reports import HOUR_MS, NOW_MS, bar, complete_night, festival_night, silence, troubled_night
 
 HOSTILE = "\"'><script>&"

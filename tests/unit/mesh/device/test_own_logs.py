@@ -6,12 +6,12 @@ from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.own_logs import EntryDraft, OpenLogs
-from mesh.entries.end import EndBody
-from mesh.entries.fields import KIND
 from mesh.errors import LocalError
+from mesh.payments.entries.end import EndBody
+from mesh.payments.entries.fields import KIND
+from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.identity.signers import LogSigner
-from mesh.views.device_views import DeviceViews
 from tests.support.factory import Venue
 
 NOW_MS = 1_780_000_000_000

@@ -7,14 +7,14 @@ from click.testing import CliRunner
 from gateway.office.commands.venue import venue
 from mesh.cli import main
 from mesh.commands.device import REQUEST_FILE, device
-from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
 from mesh.limits import NAME_BYTES_MAX, ZONE_CHARS_MAX
 from mesh.office.join_codes import open_office
 from mesh.office.venue import build_bootstrap, edit_document
-from mesh.shell.service.night import open_holdings, read_night
-from mesh.shell.service.program import UnknownZone, choose_zone
-from mesh.views.config.automerge_document import ConfigEdit
+from mesh.payments.formats.join import DeviceAssignment
+from mesh.payments.service.night import open_holdings, read_night
+from mesh.payments.service.program import UnknownZone, choose_zone
+from mesh.payments.views.config.automerge_document import ConfigEdit
 
 
 def run(command, *words, exit_code=0):

@@ -5,7 +5,6 @@ import shutil
 import pytest
 
 from gateway.office.text.keys import key_warnings
-from mesh.core.chip_keys import derive_secret
 from mesh.core.kinds import Role
 from mesh.office.chip_keys import office_keys
 from mesh.office.devices import retire
@@ -14,14 +13,15 @@ from mesh.office.manager import open_manager
 from mesh.office.registry_recovery import recover_from_manager
 from mesh.office.revoke import revoke
 from mesh.office.venue import OlderDevices, append_edit, build_bootstrap, edit_document
-from mesh.shell.devices.device import open_device
-from mesh.shell.devices.rules_version import announce_rules_version
-from mesh.shell.doctor.checks import ExaminedDevice
-from mesh.shell.doctor.device import check_chip_keys
+from mesh.payments.doctor.checks import ExaminedDevice
+from mesh.payments.doctor.device import check_chip_keys
+from mesh.payments.formats.chip_keys import derive_secret
+from mesh.payments.running.device import open_device
+from mesh.payments.running.rules_version import announce_rules_version
+from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.shell.identity.authority import AuthorityRestored, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
-from mesh.views.config.automerge_document import ConfigEdit
 from reader.program.key_check import report_missing_keys
 from tests.support.keyed_office import KeyedOffice
 

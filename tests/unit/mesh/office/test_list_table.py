@@ -6,14 +6,14 @@ from random import Random
 
 import pytest
 
-from mesh.core.currency import Currency
-from mesh.entries.catalogue import Catalogue
-from mesh.entries.staff import Cashier, StaffList
 from mesh.errors import LocalError
 from mesh.office.list_table import price_table, staff_table
 from mesh.office.lists import assign_numbers
-from mesh.spreadsheets.prices import BadPrices, PriceRow, read_prices
-from mesh.spreadsheets.staff import StaffRow, read_staff
+from mesh.office.spreadsheets.prices import BadPrices, PriceRow, read_prices
+from mesh.office.spreadsheets.staff import StaffRow, read_staff
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.staff import Cashier, StaffList
+from mesh.payments.formats.currency import Currency
 from tests.support.deadline import DEADLINE_S
 from tests.support.tiers import seed_sweep
 from tests.support.workbooks import with_rows

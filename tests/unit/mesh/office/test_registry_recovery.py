@@ -9,7 +9,6 @@ from click.testing import CliRunner
 
 from gateway.office.commands.venue import venue as venue_command
 from mesh.core.codec import decode_array
-from mesh.core.join import DeviceAssignment, JoinCodeStatus
 from mesh.core.kinds import Lane, Role
 from mesh.limits import FRAME_BYTES_MAX
 from mesh.office.cutoff.plan import CutoffPreset
@@ -19,7 +18,8 @@ from mesh.office.manager import open_manager
 from mesh.office.registry_recovery import confirm_moved, recover_from_manager, recover_registry
 from mesh.office.revoke import AmbiguousDeviceName, revoke
 from mesh.office.venue import NotIssued, build_bootstrap, enrol
-from mesh.shell.devices.device import open_device
+from mesh.payments.formats.join import DeviceAssignment, JoinCodeStatus
+from mesh.payments.running.device import open_device
 from mesh.shell.identity.authority import AuthorityRestored
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity

@@ -16,8 +16,8 @@ from mesh.core.revocation import sign_revocation
 from mesh.office.cutoff.plan import BadCutoffPosition, CutoffPosition, CutoffPreset
 from mesh.office.revoke import CannotRemoveOwnManager, revoke, rotate_bundle_key
 from mesh.office.venue import NotIssued, build_bootstrap
-from mesh.shell.devices.device import open_device
-from mesh.shell.devices.sealed_keys import decrypt_keys
+from mesh.payments.running.device import open_device
+from mesh.payments.running.sealed_keys import decrypt_keys
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, REVOKED_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap

@@ -2,13 +2,20 @@
 
 import pytest
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.bank_payout import BankPayout, PayoutMethod, PayoutRef, PayoutReversal, ReversalReason, split_release
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.office.wristband_reset import ResetPolicy
-from mesh.shell.service.night import open_holdings
+from mesh.payments.entries.bank_payout import (
+    BankPayout,
+    PayoutMethod,
+    PayoutRef,
+    PayoutReversal,
+    ReversalReason,
+    split_release,
+)
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.formats.currency import Currency
+from mesh.payments.service.night import open_holdings
 from tests.support.factory import Wristband
 from tests.support.night.closing import ClosingNight
 

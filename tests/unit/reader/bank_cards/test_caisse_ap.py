@@ -8,9 +8,9 @@ import pytest
 import trio
 import trio.testing
 
-from mesh.core.currency import currency_of
 from mesh.errors import LocalError
 from mesh.limits import CARD_TERMINAL_ANSWER_S_MAX, CARD_TERMINAL_MESSAGE_BYTES_MAX, CARD_TERMINAL_PAUSE_S
+from mesh.payments.formats.currency import currency_of
 from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, PaymentRequest, encode_message
 from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse, classify
 from reader.bank_cards.terminal import send_request

@@ -5,7 +5,7 @@ from __future__ import annotations
 import trio
 import trio.testing
 
-from mesh.core.currency import Currency
+from mesh.payments.formats.currency import Currency
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.outcome import TerminalOutcome, TerminalResponse
 from reader.bank_cards.worker import STILL_BUSY, CardTerminalWorker

@@ -6,8 +6,8 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.office import join_server
-from mesh.shell.join import stream
-from mesh.shell.system.clock import CLOCK_SOCKET, TIMESYNCD_MARKER
+from mesh.payments.join import stream
+from mesh.payments.running.clock import CLOCK_SOCKET, TIMESYNCD_MARKER
 from reader.board import clock
 from reader.board.device import find_device
 from reader.board.plan import CLOCK_UNIT

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.bank_payout import BankPayout, PayoutMethod
+from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from reader.orders.intent import Intent, OpenIntent

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from gateway.fiscal.setup import key_path
-from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
 from mesh.office.join_codes import open_office
-from mesh.shell.service.settings import MACHINE_FILE_VARIABLE, read_settings
+from mesh.payments.formats.join import DeviceAssignment
+from mesh.payments.service.settings import MACHINE_FILE_VARIABLE, read_settings
 from mesh.shell.system.lock import lock_directory
 from reader.board import access_point, kiosk
 from reader.board.plan import CLOCK_UNIT

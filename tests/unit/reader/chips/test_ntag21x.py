@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.packed_record import MAC_RECORD_BYTES
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
 from reader.card import ValidWristband
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image

@@ -19,7 +19,7 @@ import trio
 from click.testing import CliRunner
 
 from mesh.errors import LocalError
-from mesh.shell.doctor.checks import Severity
+from mesh.payments.doctor.checks import Severity
 from reader import cli
 from reader.card import BLANK_SLOT
 from reader.chips import opening

@@ -3,7 +3,7 @@
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.chips.image import blank_image
 from reader.chips.profile import ChipLost
 from reader.chips.timing import LAYOUTS, Chip

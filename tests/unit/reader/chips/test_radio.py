@@ -10,8 +10,8 @@ import pytest
 
 from mesh.bench.pn532 import ACK, OnAntenna, Transport
 from mesh.bench.wristband import bench_chip_keys
-from mesh.entries.packed_record import MAC_RECORD_BYTES, expand
-from mesh.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES, expand
+from mesh.payments.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord
 from reader.chips.emulator import Applet
 from reader.chips.image import blank_image
 from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, IsoDepChip

@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
-from mesh.entries.tap_body import TapBody
-from mesh.entries.tap_validation import TapRejection, ValidTap, author_of, read_tap
-from mesh.entries.wristband_record import (
+from mesh.limits import ALLOWANCE_TAPS_MAX
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.entries.tap_validation import TapRejection, ValidTap, author_of, read_tap
+from mesh.payments.entries.wristband_record import (
     PACKED_AMOUNT_MINOR_MAX,
     PACKED_PERIOD_MAX,
     PACKED_SEQ_MAX,
@@ -25,7 +25,7 @@ from mesh.entries.wristband_record import (
     decode_record,
     key_id,
 )
-from mesh.limits import ALLOWANCE_TAPS_MAX
+from mesh.payments.formats.offline_limits import ConfiguredLimits
 from reader import card
 from reader.tap.events import TapNotice
 from reader.wristbands.authorisation import DeclineReason

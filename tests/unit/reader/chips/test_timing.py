@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.chips.ntag21x import PAGE_BYTES
 from reader.chips.timing import ACK_US, Chip, chip_frame_us, command, reader_frame_us, whole_tap
 from reader.cli_wristband import wristband

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.display import lines
 from reader.display.panels import transient_panel
 from reader.wristbands.authorisation import DeclineReason

@@ -2,8 +2,8 @@
 
 from rich.console import Console
 
-from mesh.core.currency import Currency
-from mesh.device.closing import ReaderNight
+from mesh.payments.device.closing import ReaderNight
+from mesh.payments.formats.currency import Currency
 from reader.display.night_text import OLD_CLOSE_MS, closed_text, night_status
 from reader.display.panel_parts import Light, Panel, ScreenState
 from reader.screen.terminal_view import draw

@@ -11,8 +11,8 @@ from rich.console import Console
 
 from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.backlog import Backlog
-from mesh.views.wristbands.number import wristband_number
 from reader.display.lines import format_line
 from reader.display.notices import notice_style
 from reader.display.panel_parts import RARE_CHOICES, Choice, Light, Panel, ScreenState, Sound, order_choices

@@ -10,7 +10,7 @@ from itertools import product
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.views.register.voucher_number import make_voucher_number
+from mesh.payments.views.register.voucher_number import make_voucher_number
 from reader.display.lines import format_line
 from reader.display.panel_parts import order_choices
 from reader.display.panels import steady_panel, transient_panel

@@ -17,14 +17,14 @@ import pytest
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
-from mesh.entries.till import TillAction
 from mesh.errors import LocalError
 from mesh.messages import _, message_of
-from mesh.views.register.day import add_entry
-from mesh.views.register.z_report import z_report_lines as report_lines
-from mesh.views.wristbands.number import find_wristband
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.entries.till import TillAction
+from mesh.payments.views.register.day import add_entry
+from mesh.payments.views.register.z_report import z_report_lines as report_lines
+from mesh.payments.views.wristbands.number import find_wristband
 from reader.display import translation
 from reader.display.legacy_toml import key_of
 from reader.display.lines import notice_text

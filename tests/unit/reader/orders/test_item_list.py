@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.entries.catalogue import Product
-from mesh.entries.sale import DiscountReason
 from mesh.errors import LocalError
+from mesh.payments.entries.catalogue import Product
+from mesh.payments.entries.sale import DiscountReason
 from reader.orders.pricing import at_current_prices
 from tests.support.register.typed_orders import order, refund, sold
 

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.entries.catalogue import Product
-from mesh.entries.sale import LineKind, open_amount_line
 from mesh.errors import LocalError
-from mesh.views.lists.stock import stock_movements
+from mesh.payments.entries.catalogue import Product
+from mesh.payments.entries.sale import LineKind, open_amount_line
+from mesh.payments.views.lists.stock import stock_movements
 from tests.support.register.typed_orders import order, refund, sold
 
 BEER = Product(1, "Beer", "", 650, 2000, staff_minor=400)

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.cash_rounding import NO_ROUNDING, parse_increment, round_cash
-from mesh.core.currency import BadAmount
 from mesh.core.kinds import Kind, Operation
+from mesh.payments.formats.cash_rounding import NO_ROUNDING, parse_increment, round_cash
+from mesh.payments.formats.currency import BadAmount
 from reader.display.lines import fields
 from reader.display.panels import steady_panel
 from reader.payments import cash

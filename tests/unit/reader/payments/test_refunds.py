@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Kind
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind
-from mesh.entries.supplement import Supplement
 from mesh.limits import SALE_TENDERS_MAX
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind
+from mesh.payments.entries.supplement import Supplement
 from reader.display.lines import fields
 from reader.display.panel_parts import Choice
 from reader.display.panels import steady_panel

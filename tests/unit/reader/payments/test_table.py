@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.messages import Message
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from reader.display.panels import steady_panel
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay

@@ -8,13 +8,13 @@ import pytest
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES
-from mesh.formatting.labels import operation_label
-from mesh.views.register.day import business_days
-from mesh.views.register.z_report import ReportHeading, z_report_lines
-from mesh.views.wristbands.top_up_voids import is_top_up_void
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import RECORD_BYTES
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.formatting.labels import operation_label
+from mesh.payments.views.register.day import business_days
+from mesh.payments.views.register.z_report import ReportHeading, z_report_lines
+from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel, transient_panel
 from reader.orders.intent import Basket

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.entries.supplement import Supplement
+from mesh.payments.entries.supplement import Supplement
 from reader.display.lines import fields
 from reader.display.panel_parts import Choice
 from reader.display.panels import steady_panel

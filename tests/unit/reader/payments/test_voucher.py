@@ -5,10 +5,15 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
-from mesh.views.register.voucher_number import group_digits, make_voucher_number, strip_separators, voucher_value
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.register.voucher_number import (
+    group_digits,
+    make_voucher_number,
+    strip_separators,
+    voucher_value,
+)
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel, transient_panel
 from reader.payments import voucher

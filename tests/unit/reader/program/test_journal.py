@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import SaleBody, decode_sale
-from mesh.entries.tap_body import TapBody
-from mesh.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.shell.devices.device import open_device
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import SaleBody, decode_sale
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.running.device import open_device
 from reader.orders.intent import Intent, OpenIntent, decode_intent, new_basket, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
 from reader.payments.refunds import plan_refund

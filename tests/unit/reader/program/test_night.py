@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.device.closing import reader_night
-from mesh.shell.devices.device import open_device
+from mesh.payments.device.closing import reader_night
+from mesh.payments.running.device import open_device
 from mesh.shell.system.runtime import Runtime
 from reader.program import night
 from tests.support.factory import Venue

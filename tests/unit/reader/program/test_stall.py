@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from mesh.core.currency import Currency
+from mesh.office.spreadsheets.prices import read_prices
 from mesh.office.state import load_office
-from mesh.shell.doctor import network
-from mesh.shell.doctor.checks import ExaminedDevice, Severity
-from mesh.shell.service.settings import BadSettings
-from mesh.spreadsheets.prices import read_prices
+from mesh.payments.doctor import network
+from mesh.payments.doctor.checks import ExaminedDevice, Severity
+from mesh.payments.formats.currency import Currency
+from mesh.payments.service.settings import BadSettings
 from reader.program import stall
 
 EUR = Currency("EUR", 2)

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from mesh.core.access_code import access_code, derive_access_key
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import LocalError
-from mesh.shell.devices.device import open_device
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from mesh.views.config.override_pin import new_override_pin
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.formats.access_code import access_code, derive_access_key
+from mesh.payments.running.device import open_device
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.override_pin import new_override_pin
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.orders.operations import BALANCE_SYNC, OPERATIONS
 from reader.register.access_codes import guest_link_panel, show_access_code
 from reader.register.reissue import parse_account_command

@@ -4,9 +4,9 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.staff import Cashier, StaffList, hash_pin
 from mesh.errors import LocalError, StorageError
 from mesh.limits import SCREENS_REMEMBERED_MAX
+from mesh.payments.entries.staff import Cashier, StaffList, hash_pin
 from reader.orders.saved_order import REGISTER_KEY
 from reader.register.state import CONSOLE, RegisterState, SignIns, read_register_state
 from tests.support.register.receipts import bar

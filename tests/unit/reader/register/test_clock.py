@@ -9,10 +9,10 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.device.clock_check import ClockFault
-from mesh.entries.catalogue import DAY_MINUTES, Catalogue, Product
-from mesh.shell.devices.device import open_device
-from mesh.shell.service.status import StatusReporter
+from mesh.payments.device.clock_check import ClockFault
+from mesh.payments.entries.catalogue import DAY_MINUTES, Catalogue, Product
+from mesh.payments.running.device import open_device
+from mesh.payments.service.status import StatusReporter
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.program.equipment import EquipmentOptions, open_equipment
 from reader.screen.command_parser import parse_command

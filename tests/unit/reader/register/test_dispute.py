@@ -9,12 +9,12 @@ from unittest.mock import Mock
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.giveaway import Giveaway, GiveawayReason
-from mesh.shell.devices.device import Device, open_device
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.register.dispute import CannotReimburse
 from reader.register.permissions import PinNeeded
 from reader.register.reissue import CannotReissue, parse_account_command

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.currency import Currency
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.formats.currency import Currency
 from reader.register.escpos import encode_drawer_kick, encode_receipt, transliterate
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, build_receipt
 

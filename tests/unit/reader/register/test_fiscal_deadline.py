@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.core.fiscal_mark import FiscalState, sign_mark
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.health import Fault
-from mesh.shell.devices.device import Device, open_device
-from mesh.shell.service.status import StatusReporter
-from mesh.shell.service.status_text import LINE_CHARS, format_status
+from mesh.payments.entries.health import Fault
+from mesh.payments.formats.fiscal_mark import FiscalState, sign_mark
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.service.status import StatusReporter
+from mesh.payments.service.status_text import LINE_CHARS, format_status
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import FiscalCountry as Country
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-from mesh.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
-from mesh.views.config.automerge_document import FiscalCountry as Country
 from reader.register import fiscal_deadline
 from reader.register.fiscal_deadline import UNSENT_FILE, FiscalDeadline
 from tests.support.factory import EnrolledDevice, Venue

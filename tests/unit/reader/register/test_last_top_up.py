@@ -5,14 +5,14 @@ from dataclasses import replace
 import pytest
 
 from mesh.core.chain import parse_genesis, validate_batch
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.card_refund import CardRefund, RefundState
+from mesh.payments.entries.card_refund import CardRefund, RefundState
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import open_device
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.night.card_refunds import card_refund_problems
+from mesh.payments.views.night.wording import Wording
 from mesh.replication.events import BatchImported
-from mesh.shell.devices.device import open_device
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from mesh.views.night.card_refunds import card_refund_problems
-from mesh.views.night.wording import Wording
 from reader.orders.saved_order import SavedOrder
 from reader.payments.top_up_voids import refund_order
 from reader.register.drawer import RegisterError

@@ -12,12 +12,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.currency import Currency
 from mesh.core.text import display_width
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
-from mesh.views.register.vat import net_amounts
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.register.vat import net_amounts
 from mesh.web.qr import qr_svg
 from reader.register.receipt import QR_TEXT_BYTES_MAX, CustomerReceipt, ReceiptHeading, build_receipt
 

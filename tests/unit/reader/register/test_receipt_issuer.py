@@ -6,8 +6,8 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag
-from mesh.entries.receipt_print import COPY_MAX, PrintBody
 from mesh.errors import LocalError
+from mesh.payments.entries.receipt_print import COPY_MAX, PrintBody
 from reader.display.translation import load_translator
 from reader.register.print_queue import JOBS_MAX
 from reader.register.state import CONSOLE

@@ -8,17 +8,17 @@ from click.testing import CliRunner
 
 from mesh.commands.log import log as log_command
 from mesh.core.chain import parse_genesis, validate_batch
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.receipt_print import PrintBody
-from mesh.entries.sale import Order, SaleBody
+from mesh.payments.entries.receipt_print import PrintBody
+from mesh.payments.entries.sale import Order, SaleBody
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import open_device
+from mesh.payments.storage.high_water import HIGH_WATER_FILE
+from mesh.payments.storage.read_only import inspect_directory
 from mesh.replication.events import BatchImported
-from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import ROOT_FILE
 from mesh.shell.storage.damage import StoreMissing
-from mesh.shell.storage.high_water import HIGH_WATER_FILE
 from mesh.shell.storage.ownership import ForeignStore
-from mesh.shell.storage.read_only import inspect_directory
 from reader.program.journal import open_journal
 from reader.register.commands import Register
 from reader.register.drawer import RegisterError, load_drawer

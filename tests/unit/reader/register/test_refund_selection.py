@@ -8,11 +8,11 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
-from mesh.entries.catalogue import Product
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.sale import DiscountReason, SaleBody, Tender, decode_sale
+from mesh.payments.entries.catalogue import Product
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.sale import DiscountReason, SaleBody, Tender, decode_sale
+from mesh.payments.formats.currency import Currency
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
 from reader.register.drawer import RegisterError

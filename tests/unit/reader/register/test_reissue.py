@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.wristband_record import RECORD_BYTES
-from mesh.shell.devices.device import Device, open_device
+from mesh.payments.entries.wristband_record import RECORD_BYTES
+from mesh.payments.running.device import Device, open_device
+from mesh.payments.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
+from mesh.payments.views.wristbands.reissues import record_after_reissue
+from mesh.payments.views.wristbands.standing import WristbandStatus
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
-from mesh.views.wristbands.reissues import record_after_reissue
-from mesh.views.wristbands.standing import WristbandStatus
 from reader.card import ValidWristband, record_of
 from reader.orders.intent import Basket
 from reader.register.reissue import CannotReissue, parse_account_command, with_sync_warning

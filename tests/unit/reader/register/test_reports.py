@@ -8,12 +8,12 @@ import trio
 from click.testing import CliRunner
 
 from mesh.commands.report import report
-from mesh.core.currency import Currency
-from mesh.entries.giveaway import Giveaway
-from mesh.entries.till import TillAction
 from mesh.errors import LocalError
-from mesh.views.register.day import add_entry
-from mesh.views.register.z_report import z_report_lines
+from mesh.payments.entries.giveaway import Giveaway
+from mesh.payments.entries.till import TillAction
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.register.day import add_entry
+from mesh.payments.views.register.z_report import z_report_lines
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer
 from reader.register.escpos import PAPER_COLUMNS, encode_report

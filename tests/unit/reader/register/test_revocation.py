@@ -4,7 +4,7 @@ import pytest
 
 from mesh.core.kinds import Operation
 from mesh.core.revocation import parse_revocation
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.card import read_card
 from reader.display.lines import format_line
 from reader.orders.intent import next_basket

@@ -2,16 +2,16 @@
 
 import pytest
 
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
-from mesh.entries.supplement import Supplement
-from mesh.entries.tap_body import AbortBody
-from mesh.entries.wristband_record import record_hash
 from mesh.errors import LocalError
-from mesh.shell.devices.device import open_device
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.tap_body import AbortBody
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import open_device
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer
 from tests.support.factory import LogWriter, Venue, Wristband

@@ -8,7 +8,7 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Operation
-from mesh.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.display.panel_parts import Choice
 from reader.orders.intent import new_basket
 from reader.orders.order_id import nonce_with_id

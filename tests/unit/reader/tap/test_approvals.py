@@ -7,15 +7,15 @@ from dataclasses import replace
 import pytest
 
 from gateway.settlement.accounting import ingest
-from mesh.core.approval import parse_approval
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.core.revocation import parse_revocation
-from mesh.entries.wristband_record import record_hash
 from mesh.limits import CHECK_TIMEOUT_S
 from mesh.office.approvals import find_open_approvals
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.approval import parse_approval
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.tap.events import TapNotice
 from reader.tap.machine import ORDER_TIMEOUT_S
 from reader.wristbands.authorisation import DeclineReason

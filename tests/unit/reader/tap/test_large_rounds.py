@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.entries.sale import LineKind
+from mesh.payments.entries.sale import LineKind
+from mesh.payments.formats.offline_limits import ConfiguredLimits
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel
 from reader.payments.abilities import Abilities

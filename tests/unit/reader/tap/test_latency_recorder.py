@@ -12,7 +12,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from mesh.entries.latency_body import Measure
+from mesh.payments.entries.latency_body import Measure
 from mesh.shell.devices.tap_priority import YIELD_S_MAX, TapPriority
 from mesh.shell.system.tap_delays import TAP_DELAYS, TapDelays, timed_commit, timed_lock
 from reader.tap.latency_recorder import LatencyRecorder

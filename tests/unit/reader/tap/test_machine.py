@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.core.offline_limits import Limit
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.display.lines import fields, format_line
 from reader.tap.events import TapNotice
 from reader.tap.phases import Armed, Idle, Unfinished

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.card import BlankWristband, ValidWristband, read_card
 from reader.tap import events
 from reader.tap.machine import UnexpectedTapEvent, handle, start

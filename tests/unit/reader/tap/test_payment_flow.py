@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.entries.payment_methods import PaymentMethod
 from mesh.limits import SALE_TENDERS_MAX
-from mesh.views.register.voucher_number import make_voucher_number
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.register.voucher_number import make_voucher_number
 from reader.display.lines import format_line
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from mesh.core.kinds import Operation
-from mesh.entries.ticket import CreditPart
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.ticket import CreditPart
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.card import read_card
 from reader.display.lines import format_line
 from reader.orders.intent import Basket

@@ -6,17 +6,17 @@ import pytest
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.end import EndBody
-from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.sighting import encode_sighting
-from mesh.entries.wristband_record import record_hash
-from mesh.views.adjusting import TapSearch, Verdict
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from mesh.views.payable import Hold, assess_payable
-from mesh.views.register.day import business_days
-from mesh.views.unfinished_top_ups import unfinished_top_ups
-from mesh.views.wristbands.losses import LossReason, explain_losses
+from mesh.payments.entries.end import EndBody
+from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.sighting import encode_sighting
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.views.adjusting import TapSearch, Verdict
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.payable import Hold, assess_payable
+from mesh.payments.views.register.day import business_days
+from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
+from mesh.payments.views.wristbands.losses import LossReason, explain_losses
 from reader.payments.handler import Pay
 from reader.program.closing import unfinished_taps
 from reader.tap import checkout, events

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.wristband_record import RECORD_BYTES
+from mesh.payments.entries.wristband_record import RECORD_BYTES
 from tests.support.register.checkout import CAP_MINOR, greens
 from tests.support.register.partitions import Site
 

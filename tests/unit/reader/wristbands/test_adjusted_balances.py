@@ -5,10 +5,10 @@ from contextlib import closing
 import pytest
 
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.entries.rules import RULES_ADJUSTMENTS
-from mesh.entries.wristband_record import record_hash
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.register.partitions import Site
 
 

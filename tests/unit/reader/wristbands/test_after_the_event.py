@@ -7,10 +7,10 @@ import pytest
 
 from gateway.settlement.accounting.authorisation import CheckDecision, decide_check
 from mesh.core.kinds import Kind, Operation
-from mesh.core.online_check import CheckVerdict
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.wristband_record import record_hash
-from mesh.views.payable import Hold, assess_payable
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.online_check import CheckVerdict
+from mesh.payments.views.payable import Hold, assess_payable
 from reader.orders.intent import Basket
 from reader.tap.events import Arm, TapNotice
 from tests.support.register.checkout import greens, notices, reds

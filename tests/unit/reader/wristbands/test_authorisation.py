@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits, Limit
-from mesh.core.online_check import CheckResponse, CheckVerdict
-from mesh.entries.wristband_record import record_hash
-from mesh.shell.devices.device import open_device
-from mesh.views.device_views import DeviceViews
-from mesh.views.wristbands.caps import TillTotals
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.payments.formats.offline_limits import ConfiguredLimits, Limit
+from mesh.payments.formats.online_check import CheckResponse, CheckVerdict
+from mesh.payments.running.device import open_device
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.caps import TillTotals
 from reader.card import ValidWristband
 from reader.tap.events import Screen, TapNotice
 from reader.tap.venue_views import VenueViews

@@ -8,9 +8,9 @@ import pytest
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation, Role
-from mesh.entries.tap_body import decode_tap
-from mesh.entries.wristband_record import key_id
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.card import ValidWristband, read_card
 from reader.display import balance_text
 from reader.tap.events import Balance, DropIntent, TapNotice

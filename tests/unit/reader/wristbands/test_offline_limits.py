@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import validate_batch
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits, Limit
-from mesh.core.online_check import CheckResponse, CheckVerdict
-from mesh.entries.wristband_record import record_hash
 from mesh.limits import CHECK_TIMEOUT_S, VELOCITY_SAMPLES_MAX
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.offline_limits import ConfiguredLimits, Limit
+from mesh.payments.formats.online_check import CheckResponse, CheckVerdict
 from reader.card import record_of
 from reader.tap.events import Screen, TapNotice
 from reader.tap.phases import Armed, Idle

@@ -11,16 +11,16 @@ import pytest
 from gateway.settlement.api.service import sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
-from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.core.revocation import parse_revocation
-from mesh.entries.wristband_record import record_hash
 from mesh.limits import CHECKS_PER_LOG_MAX
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
+from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
+from mesh.payments.views.settlement.online_checks import OnlineChecksView
 from mesh.replication.trust import TrustView
-from mesh.views.settlement.acknowledgements import AcknowledgementsView
-from mesh.views.settlement.online_checks import OnlineChecksView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.core.offline_limits import ConfiguredLimits
-from mesh.views.wristbands.caps import TillTotals
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.wristbands.caps import TillTotals
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel
 from reader.orders.intent import Basket

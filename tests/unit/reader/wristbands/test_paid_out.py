@@ -3,8 +3,8 @@
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.bank_payout import BankPayout, PayoutMethod, PayoutReversal, ReversalReason
-from mesh.entries.rules import RULES_BANK_PAYOUTS
+from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod, PayoutReversal, ReversalReason
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
 from reader.wristbands.authorisation import DeclineReason
 from tests.support.factory import LogWriter
 from tests.support.register.checkout import greens, reds

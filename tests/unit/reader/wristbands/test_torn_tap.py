@@ -9,7 +9,7 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.card import BlankWristband, ValidWristband
 from tests.support.register.checkout import greens
 

@@ -6,11 +6,11 @@ import shutil
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.end import EndBody, UnfinishedTap
-from mesh.entries.rules import RULES_ACCOUNTS, RULES_LATEST
-from mesh.shell.service.night import open_holdings
+from mesh.payments.entries.end import EndBody, UnfinishedTap
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_LATEST
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN

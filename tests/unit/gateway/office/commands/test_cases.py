@@ -16,12 +16,12 @@ from gateway.settlement.audit import audit
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.entries.case_decision import CaseAction
-from mesh.entries.rules import RULES_CORROBORATION
-from mesh.entries.sale import LineKind, Order, SaleBody
-from mesh.entries.supplement import Supplement
-from mesh.shell.devices.device import open_device
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.rules import RULES_CORROBORATION
+from mesh.payments.entries.sale import LineKind, Order, SaleBody
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.running.device import open_device
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import OFFLINE, device_with, office_with
 from tests.support.factory import Venue, Wristband

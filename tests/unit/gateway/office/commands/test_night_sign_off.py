@@ -8,13 +8,13 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.night_mark import NightEvent, NightMark, SignOffType
 from mesh.office.devices import retire
 from mesh.office.join_codes import open_office
 from mesh.office.venue import build_bootstrap
-from mesh.shell.service.night import open_holdings, read_night
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOffType
+from mesh.payments.service.night import open_holdings, read_night
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import OFFLINE, device_with, office_with, store_logs
 from tests.support.histories.clone_case import ClonedWristband

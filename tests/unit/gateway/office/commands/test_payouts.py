@@ -13,13 +13,13 @@ from click.testing import CliRunner
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
 from mesh.core.kinds import Kind, Role
-from mesh.entries.bank_payout import ReversalReason
-from mesh.entries.night_mark import SignOff, SignOffType
 from mesh.office.cases import record_charge
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.registry_recovery import confirm_moved
-from mesh.shell.service.night import open_holdings
-from mesh.views.night.assemble import night_report
+from mesh.payments.entries.bank_payout import ReversalReason
+from mesh.payments.entries.night_mark import SignOff, SignOffType
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.assemble import night_report
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving

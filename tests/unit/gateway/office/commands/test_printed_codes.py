@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 import trio
 
-from mesh.core.wristband_id import KEYED_SERIAL, card_id
 from mesh.office.state import load_office
+from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
 from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 from tests.support.supplier import supplier_list

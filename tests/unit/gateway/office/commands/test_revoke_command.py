@@ -9,13 +9,13 @@ from click.testing import CliRunner
 from mesh.cli import main
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.night import CloseBody, NightEndBody, WriteOffBody
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset
 from mesh.office.manager import open_manager
 from mesh.office.revoke import preview_revocation, revoke
+from mesh.payments.entries.night import CloseBody, NightEndBody, WriteOffBody
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import open_authority
-from mesh.views.night.nights import find_nights
-from mesh.views.wristbands.number import wristband_number
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband

@@ -15,9 +15,9 @@ from gateway.settlement.checkpoint import refresh_checkpoint
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.online_check import CheckVerdict
-from mesh.entries.manager_adjustment import Reason
-from mesh.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.formats.online_check import CheckVerdict
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.adjustments import adjust, fill, settle
 from tests.support.night.closing import ClosingNight, tapmesh

@@ -15,14 +15,14 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.log_flags import LogFlag
-from mesh.core.online_check import CheckVerdict
-from mesh.entries.bank_payout import BankPayout, PayoutMethod, ReversalReason
-from mesh.entries.night_mark import NightEvent, NightMark
-from mesh.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS
-from mesh.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.errors import LocalError
-from mesh.views.wristbands.losses import LossReason
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod, ReversalReason
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS
+from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.formats.online_check import CheckVerdict
+from mesh.payments.views.wristbands.losses import LossReason
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.payouts import PayoutScene

@@ -24,24 +24,24 @@ from gateway.settlement.reports.takings_report import (
 )
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
-from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits, Limit
-from mesh.core.online_check import CheckRequest, CheckVerdict
-from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.end import EndBody
-from mesh.entries.night import CloseBody
-from mesh.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS, PaymentMethod
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
-from mesh.entries.staff import Cashier, StaffList
-from mesh.entries.tap_body import TapBody
-from mesh.entries.wristband_record import record_hash
-from mesh.shell.service.status_text import format_duration
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-from mesh.views.register.sales import OPEN_AMOUNT_LABEL
-from mesh.views.sales.takings import sum_takings
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.entries.end import EndBody
+from mesh.payments.entries.night import CloseBody
+from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.entries.staff import Cashier, StaffList
+from mesh.payments.entries.tap_body import TapBody
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.offline_limits import ConfiguredLimits, Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
+from mesh.payments.service.status_text import format_duration
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL
+from mesh.payments.views.sales.takings import sum_takings
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
 from reader.payments.refunds import plan_refund

@@ -21,12 +21,12 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.commands.report import report
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-from mesh.entries.sale import LineKind, OrderLine, Tender, decode_sale
-from mesh.entries.till import TillAction
 from mesh.limits import AMOUNT_MINOR_MAX, TIME_MS_MAX
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.sale import LineKind, OrderLine, Tender, decode_sale
+from mesh.payments.entries.till import TillAction
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
-from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.devices.replicas import put
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line

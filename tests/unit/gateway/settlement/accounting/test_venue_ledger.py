@@ -24,10 +24,10 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest, CheckVerdict
-from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.wristband_record import record_hash
+from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.settlement.memory_rows import MemoryRows
 from tests.support.tiers import examples

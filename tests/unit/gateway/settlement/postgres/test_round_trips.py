@@ -11,7 +11,7 @@ from gateway.settlement.postgres.connection import Session
 from gateway.settlement.reports.report import ledger_report, status_report
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.views.wristbands.cases import find_cases
+from mesh.payments.views.wristbands.cases import find_cases
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.ledger import Evening as LedgerEvening
 from tests.support.histories.stock import Evening as StockEvening

@@ -16,8 +16,8 @@ from gateway.settlement.postgres.transactions import WriterSession
 from gateway.settlement.postgres.transfer import export_ledger, import_ledger
 from gateway.settlement.sqlite_store import SqliteRows
 from gateway.settlement.storage import database
-from mesh.entries.transaction import Transaction
-from mesh.views.lists.stock import StockMovement
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.lists.stock import StockMovement
 
 VENUE_ID = bytes(range(16))
 CARD = b"card 001"

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.sighting import encode_sighting
+from mesh.payments.entries.sighting import encode_sighting
 from tests.support.histories.adjustments import fill
 from tests.support.histories.clone_case import uploads
 from tests.support.night.closing import tapmesh

@@ -10,12 +10,12 @@ from mesh.core.chain import KnownHead, parse_genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft, OpenLogs
-from mesh.entries.end import EndBody
-from mesh.entries.night import CloseBody
 from mesh.limits import REVOCATION_CUT_LOGS_MAX
 from mesh.office.cutoff.history import DeviceHistory, LogHistory
 from mesh.office.cutoff.plan import BadCutoffPosition, CutoffPosition, CutoffPreset, IncompleteHistory, plan_cutoff
 from mesh.office.cutoff.timeline import build_timeline
+from mesh.payments.entries.end import EndBody
+from mesh.payments.entries.night import CloseBody
 from mesh.testing.virtual.authority import InMemorySigner
 from tests.support.factory import NOON_MS, LogWriter, Venue
 

@@ -4,13 +4,13 @@ from datetime import date
 
 import pytest
 
-from mesh.core.currency import currency_of
 from mesh.errors import LocalError
 from mesh.office.payouts.bank_files import Transfer, encode_pain001, encode_transfers_csv
 from mesh.office.payouts.first_terms import as_released
 from mesh.office.payouts.payee import make_payee, parse_payee
 from mesh.office.payouts.payer import make_payer, require_complete
 from mesh.office.payouts.sepa_text import has_sepa_spelling, to_sepa_text
+from mesh.payments.formats.currency import currency_of
 from tests.support.bank_files import pain001_schema
 
 IBAN, BRITISH, SWISS = "DE89370400440532013000", "GB29NWBK60161331926819", "CH9300762011623852957"

@@ -11,14 +11,14 @@ from hypothesis import strategies as st
 
 from gateway.office.commands.limits import limits_command
 from mesh.core.chain import parse_genesis, split_batch, validate_batch
-from mesh.core.offline_limits import OfflineLimits
 from mesh.office.planning.exposure import CloneThreat, ExposureFactor, compute_exposure
 from mesh.office.planning.plan import BadPlan
 from mesh.office.planning.plan_file import EXAMPLE
 from mesh.office.planning.profile import SpendingProfile, suggest
+from mesh.payments.formats.offline_limits import OfflineLimits
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from mesh.views.wristbands.view import WristbandsView
 from tests.support.planning import figures, run
 
 LIMITS = OfflineLimits(ceiling_minor=6000, taps_max=20, velocity_taps_max=4, velocity_window_s=600, periods=1, period=0)

@@ -10,10 +10,12 @@ from hypothesis import strategies as st
 
 from gateway.office.commands.exposure import exposure
 from gateway.office.commands.venue import venue
-from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import ConfiguredLimits, OfflineLimits
-from mesh.entries.wristband_record import (
+from mesh.office.planning.exposure import CloneThreat, ExposureFactor, compute_exposure
+from mesh.office.planning.exposure_report import explain_theft
+from mesh.office.planning.plan_file import EXAMPLE
+from mesh.office.planning.stolen import CashSource, ChipKind, StolenDeviceExposure
+from mesh.payments.entries.wristband_record import (
     PACKED_VERSION,
     RECORD_VERSION,
     WristbandRecord,
@@ -21,11 +23,9 @@ from mesh.entries.wristband_record import (
     parent_field,
     reader_field,
 )
-from mesh.office.planning.exposure import CloneThreat, ExposureFactor, compute_exposure
-from mesh.office.planning.exposure_report import explain_theft
-from mesh.office.planning.plan_file import EXAMPLE
-from mesh.office.planning.stolen import CashSource, ChipKind, StolenDeviceExposure
-from mesh.views.wristbands.view import WristbandsView
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.offline_limits import ConfiguredLimits, OfflineLimits
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.card import BLANK_SLOT, seal
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from tests.support.planning import figures

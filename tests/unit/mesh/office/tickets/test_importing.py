@@ -1,15 +1,15 @@
 import pytest
 
-from mesh.core.ticket_code import ticket_id
 from mesh.device.coverage import Coverage
-from mesh.entries.rules import RULES_TICKETS
 from mesh.errors import LocalError
 from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.tickets.books import Fate, read_books
 from mesh.office.tickets.importing import Tally, plan_import
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import read_shop_list
-from mesh.views.wristbands.number import wristband_number
+from mesh.payments.entries.rules import RULES_TICKETS
+from mesh.payments.formats.ticket_code import ticket_id
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.histories.tickets import KEY, TicketScene
 from tests.support.ticket_shop import CREDIT, code_of, export, order
 

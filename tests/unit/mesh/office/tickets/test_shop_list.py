@@ -1,9 +1,9 @@
 import pytest
 
-from mesh.core.currency import Currency
-from mesh.core.ticket_code import ticket_id
 from mesh.limits import WORKBOOK_CELLS_MAX
 from mesh.office.tickets.shop_list import BadShopList, read_shop_list, sum_credit
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.ticket_code import ticket_id
 from tests.support.ticket_shop import CREDIT, GUEST, TICKET, Position, code_of, export, export_rows, order
 from tests.support.workbooks import with_rows
 

@@ -8,19 +8,19 @@ from zipfile import ZipFile
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.entries.night_mark import NightEvent
-from mesh.entries.top_up_credit import TopUpCredit
-from mesh.entries.wristband_record import key_id
 from mesh.office.traders.evidence import EVIDENCE
 from mesh.office.traders.figures import compute_figures
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import decode_statement, encode_statement
-from mesh.shell.archive.container import create_signed_zip
-from mesh.shell.service.night import open_holdings
-from mesh.views.night.assemble import night_report
-from mesh.views.night.wristbands import TapReader
-from mesh.views.wristbands.gap_search import find_gaps
+from mesh.payments.archive.container import create_signed_zip
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.top_up_credit import TopUpCredit
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.wristbands import TapReader
+from mesh.payments.views.wristbands.gap_search import find_gaps
 from tests.support.devices.replicas import store_logs
 from tests.support.histories.adjustments import settle
 from tests.support.night.closing import tapmesh

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.night_mark import NightEvent
-from mesh.entries.payment_methods import PaymentMethod
-from mesh.entries.sale import LineKind, Order, SaleBody, Tender
-from mesh.entries.supplement import Supplement
+from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
+from mesh.payments.entries.supplement import Supplement
 from tests.support.factory import Wristband
 from tests.support.register.money_log import line
 from tests.support.settlement.trader_event import BEER, CARD, CASH, CUP, CUP_BACK, FRIES, TIP, VOUCHER, TraderEvent

@@ -10,14 +10,14 @@ import pytest
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.night_mark import NightEvent
 from mesh.office.traders.bar_nights import Excerpt
 from mesh.office.traders.evidence import EVIDENCE
 from mesh.office.traders.figures import compute_figures
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import decode_statement, encode_statement
-from mesh.shell.archive.container import create_signed_zip
-from mesh.shell.archive.logs import log_member
+from mesh.payments.archive.container import create_signed_zip
+from mesh.payments.archive.logs import log_member
+from mesh.payments.entries.night_mark import NightEvent
 from tests.support.factory import Venue
 from tests.support.night.closing import tapmesh
 from tests.support.settlement.trader_event import BEER, CASH, FRIES, TraderEvent

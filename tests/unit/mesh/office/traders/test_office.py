@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.night_mark import NightEvent
-from mesh.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
+from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
 from tests.support.night.closing import tapmesh
 from tests.support.paths import TREE
 from tests.support.settlement.trader_event import BEER, FRIES, Stall, TraderEvent

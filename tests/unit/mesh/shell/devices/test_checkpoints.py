@@ -11,10 +11,10 @@ import trio
 from mesh.advice import use_advice
 from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.errors import StorageError
+from mesh.payments.running.device import open_device
+from mesh.payments.storage.quarantine import quarantine_replica
 from mesh.replication.frontier import Segment
-from mesh.shell.devices.device import open_device
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointUnusable
-from mesh.shell.storage.quarantine import quarantine_replica
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system import load_progress

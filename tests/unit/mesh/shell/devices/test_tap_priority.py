@@ -3,10 +3,10 @@
 import trio
 
 from mesh.core.kinds import Role
+from mesh.payments.running.device import open_device
 from mesh.replication.deferral import BUSY_BATCHES_PER_S, GROUP_INTERVAL_S
 from mesh.replication.events import LinkUp, Received
 from mesh.replication.messages import BatchMessage, Hello, encode_message
-from mesh.shell.devices.device import open_device
 from mesh.shell.system.runtime import Runtime
 from tests.support.factory import Venue
 from tests.support.inline_threads import run_inline

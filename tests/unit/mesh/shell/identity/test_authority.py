@@ -10,19 +10,19 @@ from mesh.cli import COMMANDS_GROUP, LazyGroup, main
 from mesh.commands.output import exit_code
 from mesh.core.chain import parse_genesis
 from mesh.core.codec import decode_array, encode
-from mesh.core.currency import Currency
 from mesh.core.enrolment import NoPossession, parse_request, parse_response
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.rules import RULES_LATEST, encode_rules
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
 from mesh.office import venue as office_venue
+from mesh.payments.entries.rules import RULES_LATEST, encode_rules
+from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import open_device
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
 from mesh.replication.events import BatchImported
-from mesh.shell.devices.device import open_device
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.lock import StoreInUse, lock_directory
-from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 from tests.support.devices.enrolment import enrol
 
 COMMANDS = LazyGroup(

@@ -4,7 +4,7 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Role
-from mesh.shell.devices.device import open_device
+from mesh.payments.running.device import open_device
 from mesh.shell.net.link import Link
 from tests.support.factory import Venue
 

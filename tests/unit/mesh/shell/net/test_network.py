@@ -12,8 +12,8 @@ import trio.testing
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
+from mesh.payments.running.device import open_device
 from mesh.replication.overlay import LINKS_WANTED
-from mesh.shell.devices.device import open_device
 from mesh.shell.net.discovery_events import DiscoveryEvent, PeerFound
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.transport import BoundListeners

@@ -1,0 +1,177 @@
+"""``manifest.json``: the facts that a verifier cannot take from the archived entries."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import asdict, dataclass, fields
+from typing import Any, Final, TypeVar
+
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
+from mesh.limits import ENTRY_SEQ_MAX, TIME_MS_MAX, VENUE_NAME_CHARS_MAX
+from mesh.payments.archive.container import BadArchive
+from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.night.presence import LiveStatus
+
+_Value = TypeVar("_Value")
+EARLIER_GAPS_MAX: Final = 1000
+_OPTIONAL_AMOUNTS: Final = ("giveaway_limit_minor", "deposit_limit_minor")
+_SERIAL: Final = re.compile(r"[0-9]{1,50}")
+
+
+@dataclass(frozen=True, slots=True)
+class WithheldEntry:
+    """The place in its log of an entry that contains a secret."""
+
+    log_id: bytes
+    seq: int
+    id: bytes
+    prev: bytes
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class LinkedPeer:
+    serial: str
+    lag_entries: int
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    night: int
+    unix_ms: int
+    """When the archive was written, by its signer's clock."""
+    config: VenueConfig
+    """Only the settings that affect the report are encoded; never the keys."""
+    withheld: tuple[WithheldEntry, ...]
+    peers: tuple[LinkedPeer, ...] | None
+    """The signer's links at that time; None if its program was not running."""
+    has_numbered_nights: bool = True
+    """False in the archives of 73e99c44, which inferred the nights."""
+    has_all_gaps: bool = True
+    """False in archives up to f832ccff, whose reports examined at most `EARLIER_GAPS_MAX` wristbands with gaps."""
+
+    def live_status(self, signer: DeviceCertificate) -> LiveStatus | None:
+        """Return as much of the signer's status document as the report needs."""
+        if self.peers is None:
+            return None
+        peers = [
+            {"serial": one.serial, "zone": None, "they_lack": {"entries": one.lag_entries}, "we_lack": {"entries": 0}}
+            for one in self.peers
+        ]
+        return {"serial": str(signer.serial), "zone": None, "peers": peers}
+
+
+def linked_peers(live: LiveStatus | None) -> tuple[LinkedPeer, ...] | None:
+    if live is None:
+        return None
+    return tuple(
+        LinkedPeer(peer["serial"], peer["they_lack"]["entries"] + peer["we_lack"]["entries"]) for peer in live["peers"]
+    )
+
+
+def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
+    config = manifest.config
+    document = {
+        "night": manifest.night,
+        "numbered_nights": manifest.has_numbered_nights,
+        "all_gaps": manifest.has_all_gaps,
+        "unix_ms": manifest.unix_ms,
+        "root": root.der,
+        "settings": {
+            "name": config.name,
+            "currency": config.currency.code,
+            "exponent": config.currency.exponent,
+            "zones": config.zones,
+            "courier_zones": dict(config.courier_zones),
+            "rules": config.rules,
+            "per_tap_cap_minor": config.per_tap_cap_minor,
+            **{key: minor for key in _OPTIONAL_AMOUNTS if (minor := getattr(config, key)) is not None},
+            "limits": {name: value for name, value in asdict(config.stated).items() if value is not None},
+        },
+        "peers": None if manifest.peers is None else [asdict(peer) for peer in manifest.peers],
+        "withheld": [asdict(entry) for entry in manifest.withheld],
+    }
+    return json.dumps(document, indent=1, default=bytes.hex).encode() + b"\n"
+
+
+def decode_manifest(document: dict[str, Any]) -> Manifest:
+    """Validate the parsed JSON, or raise :class:`BadArchive`. Unknown keys are ignored."""
+    withheld = (
+        WithheldEntry(
+            _hex(one, "log_id", LOG_ID_BYTES),
+            _number(one, "seq", 1, ENTRY_SEQ_MAX),
+            _hex(one, "id", ID_BYTES),
+            _hex(one, "prev", ID_BYTES),
+            _number(one, "time_ms"),
+        )
+        for one in _field(document, "withheld", list)
+    )
+    config = _decode_settings(_field(document, "settings", dict))
+    peers = None if document.get("peers") is None else tuple(map(_decode_peer, _field(document, "peers", list)))
+    night, unix_ms = _number(document, "night", 1), _number(document, "unix_ms")
+    flags = document.get("numbered_nights") is True, document.get("all_gaps") is True
+    return Manifest(night, unix_ms, config, tuple(withheld), peers, *flags)
+
+
+def _decode_peer(peer: object) -> LinkedPeer:
+    serial = _field(peer, "serial", str)
+    if not _SERIAL.fullmatch(serial):
+        raise _invalid("serial")
+    return LinkedPeer(serial, _number(peer, "lag_entries"))
+
+
+def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
+    limits = _field(settings, "limits", dict)
+    stated = {limit.name: _number(limits, limit.name) for limit in fields(ConfiguredLimits) if limit.name in limits}
+    couriers = _field(settings, "courier_zones", dict) if "courier_zones" in settings else {}
+    amounts: dict[str, Any] = {key: _number(settings, key) for key in _OPTIONAL_AMOUNTS if key in settings}
+    return VenueConfig(
+        name=_name(settings.get("name"), "name"),
+        currency=Currency(
+            _name(settings.get("currency"), "currency"), _number(settings, "exponent", 0, CURRENCY_EXPONENT_MAX)
+        ),
+        zones=tuple(_name(zone, "zones") for zone in _field(settings, "zones", list)),
+        per_tap_cap_minor=_number(settings, "per_tap_cap_minor"),
+        event=b"",
+        card_id_key=b"",
+        digest=b"",
+        stated=ConfiguredLimits(**stated),
+        rules=_number(settings, "rules"),
+        courier_zones=tuple((_name(zone, "courier_zones"), _number(couriers, zone, 1)) for zone in couriers),
+        **amounts,
+    )
+
+
+def _field(document: object, key: str, kind: type[_Value]) -> _Value:
+    value = document.get(key) if isinstance(document, dict) else None
+    if not isinstance(value, kind):
+        raise _invalid(key)
+    return value
+
+
+def _number(document: object, key: str, minimum: int = 0, maximum: int = TIME_MS_MAX) -> int:
+    value = _field(document, key, int)
+    if not minimum <= value <= maximum:
+        raise _invalid(key)
+    return value
+
+
+def _hex(document: object, key: str, size_bytes: int) -> bytes:
+    text = _field(document, key, str)
+    if len(text) != 2 * size_bytes or text.strip("0123456789abcdef"):
+        raise _invalid(key)
+    return bytes.fromhex(text)
+
+
+def _name(value: object, key: str) -> str:
+    if not isinstance(value, str) or len(value) > VENUE_NAME_CHARS_MAX or not value.isprintable():
+        raise _invalid(key)
+    return value
+
+
+def _invalid(key: str) -> BadArchive:
+    return BadArchive(f"its manifest has no valid {key!r}")

@@ -1,0 +1,48 @@
+"""The courier policy for payments: blocks and revocations travel first, then unsettled money. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from mesh.core.chain import Genesis
+from mesh.core.kinds import Lane, Role
+from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
+from mesh.courier.policy import Amount
+from mesh.courier.snapshot import LogSnapshot, Tier
+from mesh.payments.courier.key_chunks import is_manager_log, key_chunks
+from mesh.payments.courier.keyring import Keyring
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
+from mesh.payments.views.monitoring.priority_entries import KEY_KINDS, URGENT_KINDS
+from mesh.replication.frontier import LogState
+
+
+@dataclass(frozen=True, slots=True)
+class PaymentPolicy:
+    """An implementation of `mesh.courier.policy.Policy`. Amounts are in minor units of the currency."""
+
+    views: DeviceViews
+    keys: Keyring
+
+    def classify(self, log: LogState, *, is_suspect: bool) -> LogSnapshot:
+        with self.views.changing:
+            self.views.receipts.verify(log.log_id)
+            settled_seq, entries = self.views.receipts.safe_seq(log.log_id), self.views.priority_entries.of(log.log_id)
+        kinds = URGENT_KINDS - KEY_KINDS if is_manager_log(log.genesis) else URGENT_KINDS  # Key chunks have the rest.
+        urgent = frozenset(entry.seq for entry in entries if entry.kind in kinds and not is_suspect)
+        return LogSnapshot(log, _tier_of(log.genesis), settled_seq, is_suspect, key_chunks(log, entries), urgent)
+
+    def amount_at_risk(self, entries: Sequence[bytes]) -> Amount:
+        money = sum_money_at_risk(entries)
+        return Amount(money.amount_minor, money.oldest_ms)
+
+
+def _tier_of(genesis: Genesis) -> Tier:
+    if genesis.lane is not Lane.CONTROL:
+        return Tier.TAPS if genesis.lane is Lane.MONEY else Tier.TELEMETRY
+    # A gateway of an older release writes its acknowledgements to its only control log.
+    is_older_gateway = Role.GATEWAY in genesis.certificate.roles and not has_flag(genesis, LogFlag.READS_ACK_BATCHES)
+    if is_older_gateway or is_acknowledgement_log(genesis):
+        return Tier.ACKNOWLEDGEMENTS
+    return Tier.CONFIGURATION if is_manager_log(genesis) else Tier.CONTROL

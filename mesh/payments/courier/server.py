@@ -1,0 +1,163 @@
+"""The courier page of a reader or gateway, which adds errands and pickup records to the endpoints."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import Final
+
+import trio
+
+from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.courier.endpoints import Endpoints, load_page
+from mesh.courier.exchange import DeviceState, VisitPlan
+from mesh.courier.messages import InventoryRequest
+from mesh.courier.parcels import ChunkName
+from mesh.limits import CARRIED_INTERVAL_S
+from mesh.payments.courier.errands import Errand, describe_errands, plan_errands, prioritise
+from mesh.payments.courier.keyring import Keyring
+from mesh.payments.courier.pickups import PickupQueue
+from mesh.payments.courier.policy import PaymentPolicy
+from mesh.payments.entries.courier_pickup import encode_pickup
+from mesh.payments.running.device import Device
+from mesh.payments.running.sealed_keys import load_link_seed
+from mesh.payments.service.confirmations import bars_in_sync, confirm_updates, read_updates
+from mesh.payments.service.program import Program
+from mesh.payments.views.night.undelivered import (
+    find_gateways,
+    find_undelivered,
+    find_undelivered_lists,
+    locate_devices,
+    unlinked_devices,
+    uplink_zones,
+)
+from mesh.shell.net.network import Endpoint
+from mesh.shell.system.alerts import Alert
+from mesh.shell.system.output import Json
+
+_LISTEN_RETRY_S: Final = 5.0
+_KEY_ALERT: Final = Alert(
+    "bundle key",
+    "the encryption key for couriers needs replacing: phones may need extra trips, and cannot deliver to older devices",
+    "run 'tapmesh venue publish' in the office, then send a courier to every zone",
+)
+
+
+async def serve_phones(program: Program, at: Endpoint) -> None:
+    """Serve the courier page until cancelled. Binding is retried, because the access point may still be starting."""
+    listeners = await _listen(program, at)
+    address = Endpoint(at.host, listeners[0].socket.getsockname()[1])
+    program.emit("phones", f"PHONES http://{address}", address=f"http://{address}", port=address.port)
+    server = PhoneServer(program, confirms=program.options.heartbeats, own_catalogue=program.options.own_catalogue)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(server.log_pickups)
+        await trio.serve_listeners(server.handle_connection, listeners, handler_nursery=nursery)
+
+
+async def _listen(program: Program, at: Endpoint) -> list[trio.SocketListener]:
+    last_reported = ""
+    while True:
+        try:
+            return await trio.open_tcp_listeners(at.port, host=at.host)
+        except OSError as error:
+            text = f"cannot serve phones at {at} yet ({error.strerror or error}); retrying in the background"
+            if text != last_reported:
+                program.emit("note", text, text=text)
+            last_reported = text
+            await trio.sleep(_LISTEN_RETRY_S)
+
+
+class PhoneServer(Endpoints):
+    """The courier endpoints of one running device. If it `confirms`, it signs CONFIRMATION entries during a visit."""
+
+    _device: Device
+
+    def __init__(
+        self, program: Program, *, confirms: bool = False, own_catalogue: Mapping[str, str] | None = None
+    ) -> None:
+        self._program, self._confirms = program, confirms
+        device = program.device
+        self._keyring = Keyring(
+            device.views, device.root, device.certificate, load_link_seed(device.identity), os.urandom
+        )
+        super().__init__(
+            device, PaymentPolicy(device.views, self._keyring), load_page(__package__), own_catalogue or {}
+        )
+        device.alerts.add_source(lambda: [_KEY_ALERT] if self._keyring.needs_repair else [])
+        self._pickups = PickupQueue()
+        self._pickup_queued = trio.Event()
+
+    def _describe_device(self) -> dict[str, Json]:
+        device = self._device
+        config = device.venue.document()
+        return super()._describe_device() | {
+            "event": "" if config is None else config.name,
+            "currency": "" if config is None else config.currency.code,
+            "decimals": 2 if config is None else config.currency.exponent,
+            "zone": device.node.zone,
+            "forwards": Role.GATEWAY in device.certificate.roles,
+            "sells": bool(SELLING & device.certificate.roles),
+            "key_needs_repair": self._keyring.needs_repair,
+            "can_seal": self._keyring.can_encrypt or device.bundle_keys.current() is not None,
+        }
+
+    async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
+        self._device.neighbours.on_phone(request.phone, trio.current_time())
+        if request.unix_ms is not None:
+            self._device.neighbours.clocks.on_phone(request.phone, request.unix_ms, trio.current_time())
+        errands, described = await self._plan_errands(request.visited)
+        logs = prioritise(await self.chunks.snapshot(), errands)
+        state = DeviceState(logs, self._device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)
+        plan, transfers = await self._plan_transfers(state, request)
+        known = (name for name in request.names if name.log_id in logs)
+        if money := {name for name in known if logs[name.log_id].state.genesis.lane is Lane.MONEY}:
+            self._track_money(request.phone, plan, money.difference(plan.settled))
+        return transfers | described
+
+    async def _plan_errands(self, visited: Mapping[str, str]) -> tuple[list[Errand], dict[str, Json]]:
+        """Return the urgent errands of a phone that has visited these devices and zones, and all its directions."""
+        device, views = self._device, self._device.views
+        updates = await read_updates(device)
+        holders = {bar.serial for bar in bars_in_sync(device)}
+        if self._confirms:  # The phone takes the confirmation along, however short its visit is.
+            await confirm_updates(device, updates)
+        with views.changing:
+            observed = {one.serial: visited[one.name] for one in views.devices.all() if one.name in visited}
+            observed |= {peer.peer.serial: peer.zone for peer in device.node.status(trio.current_time()).peers}
+            zones = locate_devices(views, observed | {device.certificate.serial: device.node.zone})
+            undelivered = find_undelivered(views, updates, zones, holders)
+            lists = list(find_undelivered_lists(views, zones, holders))
+            gates, gateways, unlinked = uplink_zones(views, zones), find_gateways(views), unlinked_devices(views)
+        errands = plan_errands(undelivered, zones, visited, gates)
+        return errands, describe_errands(errands, undelivered, zones) | {
+            "lists": describe_errands(plan_errands(lists, zones, unlinked, gates), lists, zones),
+            "gateways": [{"name": gateway.name, "zone": zones.get(gateway.serial)} for gateway in gateways],
+        }
+
+    # -- Pickup tracking ---------------------------------------------------------------------------------------------
+
+    def _track_money(self, phone: bytes, plan: VisitPlan, unsettled: set[ChunkName]) -> None:
+        """Queue a record of the phone's unsettled money, or report that all of it has arrived."""
+        is_downloading = any(offer.is_open for offer in plan.take)
+        self._pickups.add(phone, unsettled.difference(plan.want, plan.drop), is_downloading=is_downloading)
+        self._pickup_queued.set()
+        if self._pickups.set_arrived(phone, not unsettled):
+            text = f"all sales on courier phone {phone.hex()[:4]} are settled"
+            self._program.emit("arrived", text, phone=phone.hex())
+
+    async def log_pickups(self) -> None:
+        """Append queued pickups to the control log at a limited rate, so that operators can trace unsettled money."""
+        device = self._device
+        while True:
+            self._pickup_queued = trio.Event()
+            with device.views.changing:
+                pickup = self._pickups.pop(trio.current_time(), device.views.receipts.covers)
+            if pickup is None:
+                with trio.move_on_at(self._pickups.next_due_s()):
+                    await self._pickup_queued.wait()
+                continue
+            await device.append(Lane.CONTROL, Kind.CARRIED, encode_pickup(pickup))
+            bars = sorted({device.node.frontier.logs[log_id].genesis.certificate.name for log_id, _ in pickup.logs})
+            text = f"courier phone {pickup.phone.hex()[:4]} is carrying sales from {', '.join(bars)}"
+            self._program.emit("carried", text, phone=pickup.phone.hex(), bars=bars)
+            await trio.sleep(CARRIED_INTERVAL_S)

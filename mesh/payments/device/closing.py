@@ -1,0 +1,177 @@
+"""A selling device's own decisions about its night: which one it is in, and what it signs (docs/spec/night.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.chain import KnownHead
+from mesh.core.entry import ID_BYTES
+from mesh.core.kinds import Kind, Lane
+from mesh.device.own_logs import EntryDraft
+from mesh.limits import KNOWN_HEADS_MAX, NIGHTS_MAX
+from mesh.payments.entries.end import UnfinishedTap, end_bodies
+from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, NightEndBody, serial_suffix
+from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOffType
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.division import Close
+from mesh.payments.views.night.nights import find_nights, opened_night
+from mesh.payments.views.night.record import DeviceRecord
+
+
+@dataclass(frozen=True, slots=True)
+class ReaderNight:
+    """The night that a reader is in."""
+
+    number: int
+    closed_ms: int | None = None
+    """When it closed this night, by its own clock; None if it has not, or has sold since."""
+    is_event_over: bool = False
+    """True if a manager has ended the event before this night, so that whatever it records is a correction."""
+    is_archived: bool = field(default=False, compare=False)
+    """True if this night is archived, so that staff may open the next one without closing it again."""
+
+    @property
+    def is_closed(self) -> bool:
+        return self.closed_ms is not None
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """What a reader signs next: the close of one night, the mark of entering another, or both."""
+
+    close: int | None = None
+    enter: NightMark | None = None
+
+
+def reader_night(views: DeviceViews, device: DeviceCertificate) -> ReaderNight:
+    """Return the newest night of the device's own history, from whichever store."""
+    own, close = _last_night(views, device)
+    number = max(1, own)
+    is_over = number > (views.closes.last_night() or NIGHTS_MAX)
+    return ReaderNight(number, None if close is None else close.time_ms, is_over, number <= _archived_night(views))
+
+
+def follow_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
+    """Return how a reader moves on by itself, after what it has heard; None if it stays.
+
+    It leaves a night that it has finished and that others have left. It has finished a night that it has closed, that
+    is archived or that a manager has signed for, and any night before its first entry. An archive alone only makes it
+    close, once: a last sale must not begin the next night.
+    """
+    archived, first = _archived_night(views), views.closes.first_nights().get(device.serial, 1)
+    target = max(opened_night(views), archived, first, min((views.closes.last_night() or 0) + 1, NIGHTS_MAX))
+    if target == 1 and not archived:
+        return None
+    own, close = _last_night(views, device)
+    if target <= own:
+        is_due = own == archived and close is None and not DeviceRecord(views, device, ()).has_closed(own)
+        return Step(close=own) if is_due else None
+    enter = NightMark(NightEvent.ENTERED, target)
+    if archived >= max(1, own):
+        return Step(None if close is not None and own == archived else archived, enter)
+    if close is not None or not own:
+        return Step(None, enter)
+    return Step(own, enter) if _is_signed_off(views, device.serial, own) else None
+
+
+def open_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
+    """Return what staff's request to open a night signs; None if the reader is in a night that is known to be open."""
+    night = reader_night(views, device)
+    if night.is_archived and not night.is_closed:
+        return Step(night.number, NightMark(NightEvent.OPENED, night.number + 1))
+    number = min(night.number + night.is_closed, NIGHTS_MAX)
+    is_news = number > night.number or number > max(1, opened_night(views))
+    return Step(enter=NightMark(NightEvent.OPENED, number)) if is_news else None
+
+
+def night_to_close(views: DeviceViews, device: DeviceCertificate) -> int:
+    """Return the night that `close` is about: the reader's own, or the one before if that is not known to have begun.
+
+    The event's end moves readers on while their staff may still be closing, and nobody may close a night in advance.
+    """
+    number = reader_night(views, device).number
+    return number if number <= max(1, opened_night(views)) else min(number, find_nights(views)[-1].number)
+
+
+def close_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
+    """Return what `close` signs; None if another close would add nothing."""
+    night, number = reader_night(views, device), night_to_close(views, device)
+    if number == night.number:
+        return None if night.is_closed else Step(close=number)
+    part = find_nights(views)[number - 1].part_of(device.serial)
+    return None if part is None or part.close is not None else Step(close=number)
+
+
+def archive_drafts(end: NightEndBody) -> list[EntryDraft]:
+    """Return the entries with which a gateway or a manager announces the archive of a night."""
+    mark = NightMark(NightEvent.ARCHIVED, end.night)
+    return [
+        EntryDraft(Lane.CONTROL, Kind.NIGHT_MARK, mark.encode()),
+        EntryDraft(Lane.CONTROL, Kind.NIGHT_END, end.encode()),
+    ]
+
+
+def _archived_night(views: DeviceViews) -> int:
+    return min(max((end.body.night for end in views.closes.night_ends()), default=0), NIGHTS_MAX - 1)
+
+
+def _last_night(views: DeviceViews, device: DeviceCertificate) -> tuple[int, Close | None]:
+    """Return the newest night in which the device has recorded anything, or 0, and its close of all that."""
+    record = DeviceRecord(views, device, ())
+    has_stated = any(mark.event.is_by_reader for mark in record.marks) or any(
+        map(views.closes.has_sales, record.stated)
+    )
+    if has_stated or (len(record.stated) == len(record.logs) and not record.close_entries):
+        return record.stated_night, record.close_for(record.stated_night, record.known)
+    # It has just been upgraded, so its history has to be numbered first.
+    parts = {night.number: part for night in find_nights(views) if (part := night.part_of(device.serial)) is not None}
+    own = max((part.current_night for part in parts.values()), default=0)
+    return own, parts[own].close if own in parts else None
+
+
+def _is_signed_off(views: DeviceViews, serial: int, night: int) -> bool:
+    lost = (entry.body for entry in views.closes.sign_offs() if entry.body.type is SignOffType.LOST)
+    return any(one.serial == serial and one.night >= night for one in lost) or any(
+        (entry.body.serial, entry.body.night) == (serial, night) for entry in views.closes.write_offs()
+    )
+
+
+class StepWriter:
+    """Turns a step into entries. The views are read at once, so that :meth:`drafts` can run in the writer's thread."""
+
+    def __init__(
+        self, views: DeviceViews, device: DeviceCertificate, step: Step, unfinished: Sequence[UnfinishedTap]
+    ) -> None:
+        self._step, self._unfinished = step, unfinished
+        self._known = DeviceRecord(views, device, ()).known
+        self._seen = b"" if step.close is None else _newest_logs(views, device.serial)
+
+    def drafts(self, earlier: Sequence[KnownHead], current: KnownHead | None) -> list[EntryDraft]:
+        """Return the entries, given the heads of the device's finished logs and of its open money log."""
+        entries: list[tuple[Kind, bytes]] = []
+        if self._step.close is not None:
+            close = CloseBody(True, self._heads(earlier, current), bool(current and current.seq), self._seen)
+            entries += [(Kind.NIGHT_MARK, NightMark(NightEvent.CLOSED, self._step.close).encode())]
+            entries += [(Kind.CLOSE, close.encode())]
+            entries += [(Kind.END, body.encode()) for body in end_bodies(current, self._unfinished)]
+        if self._step.enter is not None:
+            entries += [(Kind.NIGHT_MARK, self._step.enter.encode())]
+        return [EntryDraft(Lane.CONTROL, kind, body) for kind, body in entries]
+
+    def _heads(self, earlier: Sequence[KnownHead], current: KnownHead | None) -> tuple[KnownHead, ...]:
+        """Name every money log that the device knows of. One that own.db has lost is named without an entry id."""
+        written = {head.log_id: head for head in earlier if head.log_id in self._known}
+        written |= {current.log_id: current} if current and current.seq else {}
+        heads = {log_id: KnownHead(log_id, seq, bytes(ID_BYTES)) for log_id, seq in self._known.items()}
+        heads |= {log_id: head for log_id, head in written.items() if head.seq >= self._known.get(log_id, 0)}
+        return tuple(heads.values())[-KNOWN_HEADS_MAX:]
+
+
+def _newest_logs(views: DeviceViews, own_serial: int) -> bytes:
+    """Return the `seen` field of a CLOSE, from which earlier releases infer nights."""
+    others = (device.serial for device in views.devices.all() if device.serial != own_serial)
+    stopped = (serial for serial in others if views.closes.shutdowns(serial))
+    newest = ((serial, log_id) for serial in stopped for log_id in views.closes.money_logs(serial)[-1:])
+    return b"".join(serial_suffix(serial) + log_id[:PREFIX_BYTES] for serial, log_id in newest)

@@ -1,0 +1,77 @@
+"""CONFIRMATION: a device's statement that it, or a peer in sync with it, has certain urgent updates.
+
+::
+
+    body = [[key_id(4), update_ids(8 n)], ...]       ordered by key id; each device's ids are ascending
+
+docs/spec/updates.md is normative.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Collection, Iterable, Mapping
+from itertools import pairwise
+from typing import Final, TypeAlias
+
+from mesh.core.codec import Value, decode_array, encode
+from mesh.core.kinds import Kind, Lane
+from mesh.errors import PeerError
+from mesh.limits import CONFIRMATION_DEVICES_MAX, CONFIRMATION_UPDATES_MAX, ENTRY_BODY_BYTES_MAX
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.wristband_record import KEY_ID_BYTES
+
+UPDATE_ID_BYTES: Final = 8
+
+Confirmation: TypeAlias = Mapping[bytes, Collection[int]]
+"""The ids of updates, by the key id of the device that has them."""
+
+
+class BadConfirmation(PeerError):
+    """Malformed CONFIRMATION entry body."""
+
+
+def pack_ids(ids: Iterable[int]) -> bytes:
+    return b"".join(update_id.to_bytes(UPDATE_ID_BYTES) for update_id in sorted(ids))
+
+
+def unpack_ids(packed: bytes) -> tuple[int, ...]:
+    return struct.unpack(f">{len(packed) // UPDATE_ID_BYTES}Q", packed)
+
+
+def encode_confirmation(confirmation: Confirmation) -> bytes:
+    return encode([[device, pack_ids(ids)] for device, ids in sorted(confirmation.items())])
+
+
+def decode_confirmation(body: bytes) -> Confirmation:
+    """Decode and validate a CONFIRMATION body, or raise :class:`BadConfirmation` or another `PeerError`."""
+    rows = [_parse_row(row) for row in decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX)]
+    if not 1 <= len(rows) <= CONFIRMATION_DEVICES_MAX:
+        raise BadConfirmation(f"a CONFIRMATION body must name 1 to {CONFIRMATION_DEVICES_MAX} devices")
+    if any(after <= before for (before, _), (after, _) in pairwise(rows)):
+        raise BadConfirmation("key ids must be unique and in ascending order")
+    return dict(rows)
+
+
+def _parse_row(row: Value) -> tuple[bytes, tuple[int, ...]]:
+    match row:
+        case [bytes(device), bytes(packed)] if len(device) == KEY_ID_BYTES and len(packed) % UPDATE_ID_BYTES == 0:
+            ids = unpack_ids(packed)
+        case _:
+            raise BadConfirmation("a row must be [key id(4), update ids(8 each)]")
+    if not 1 <= len(ids) <= CONFIRMATION_UPDATES_MAX or any(after <= before for before, after in pairwise(ids)):
+        raise BadConfirmation(f"a row must have 1 to {CONFIRMATION_UPDATES_MAX} unique update ids in ascending order")
+    return device, ids
+
+
+def _show(confirmation: Confirmation) -> dict[str, DisplayValue]:
+    rows: list[DisplayValue] = [
+        {"key_id": device.hex(), "updates": [f"{update_id:016x}" for update_id in ids]}
+        for device, ids in confirmation.items()
+    ]
+    return {"devices": rows}
+
+
+CONFIRMATION: Final = EntryDefinition(
+    Kind.CONFIRMATION, Lane.TELEMETRY, lambda body, root: decode_confirmation(body), _show
+)

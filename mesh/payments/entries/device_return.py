@@ -1,0 +1,50 @@
+"""DEVICE_RETURN: a manager states that a revoked device is back and that nobody else has its keys, or withdraws that.
+
+The body is ``[serial, number, is_back]``. The device stays revoked, and no balance depends on this entry.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.core.codec import decode_array, encode
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.revocation import encode_serial, is_encoded_serial
+from mesh.errors import PeerError
+from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.fields import UINT32_MAX, is_int_in
+
+
+class BadDeviceReturn(PeerError):
+    """Malformed DEVICE_RETURN entry body."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceReturn:
+    serial: int
+    number: int
+    """One more than that of the statement which this one supersedes."""
+    is_back: bool
+
+    def encode(self) -> bytes:
+        return encode([encode_serial(self.serial), self.number, self.is_back])
+
+
+def decode_device_return(body: bytes) -> DeviceReturn:
+    """Decode and validate a DEVICE_RETURN body, or raise :class:`BadDeviceReturn` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [serial, number, bool(is_back)] if is_encoded_serial(serial) and is_int_in(number, 1, UINT32_MAX):
+            return DeviceReturn(int.from_bytes(serial, "big"), number, is_back)
+        case _:
+            raise BadDeviceReturn("a DEVICE_RETURN body must be [serial, number, is_back]")
+
+
+DEVICE_RETURN: Final[EntryDefinition[DeviceReturn]] = EntryDefinition(
+    Kind.DEVICE_RETURN,
+    Lane.CONTROL,
+    lambda body, root: decode_device_return(body),
+    lambda one: {"serial": str(one.serial), "number": one.number, "is_back": one.is_back},
+    frozenset({Role.MANAGER}),
+)

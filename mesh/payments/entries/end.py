@@ -1,0 +1,94 @@
+"""END: a reader's final entry at a clean shutdown.
+
+::
+
+    body       = [money, [unfinished, ...]]
+    money      = [log_id(16), seq, id(32)] or null
+    unfinished = [tap_id(16), operation, amount_minor, card(8)]
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.core.chain import KnownHead, parse_known_head
+from mesh.core.codec import Value, decode_array, encode
+from mesh.core.kinds import SELLING, Kind, Lane, Operation
+from mesh.errors import PeerError
+from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, UNFINISHED_PER_END_MAX
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_head
+from mesh.payments.entries.fields import is_int_in
+from mesh.payments.entries.tap_body import TAP_ID_BYTES
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+
+
+class BadEnd(PeerError):
+    """Malformed END entry body."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnfinishedTap:
+    """An interrupted tap whose wristband (`card`) was never presented again."""
+
+    tap_id: bytes
+    operation: Operation
+    amount_minor: int
+    card: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class EndBody:
+    money: KnownHead | None
+    """The head of this process's money log; None if nothing was sold."""
+    unfinished: tuple[UnfinishedTap, ...]
+
+    def encode(self) -> bytes:
+        money = None if self.money is None else self.money.as_value()
+        taps: list[Value] = [[tap.tap_id, int(tap.operation), tap.amount_minor, tap.card] for tap in self.unfinished]
+        return encode([money, taps])
+
+
+def end_bodies(money: KnownHead | None, unfinished: Sequence[UnfinishedTap]) -> list[EndBody]:
+    """Split the unfinished taps over as many END bodies as needed, and at least one."""
+    starts = range(0, max(1, len(unfinished)), UNFINISHED_PER_END_MAX)
+    return [EndBody(money, tuple(unfinished[start : start + UNFINISHED_PER_END_MAX])) for start in starts]
+
+
+def decode_end(body: bytes) -> EndBody:
+    """Decode and validate an END body, or raise :class:`BadEnd` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [money, list(taps)] if len(taps) <= UNFINISHED_PER_END_MAX:
+            return EndBody(None if money is None else parse_known_head(money), tuple(map(_parse_unfinished_tap, taps)))
+        case _:
+            raise BadEnd(f"an END body must be [money, taps], with at most {UNFINISHED_PER_END_MAX} taps")
+
+
+def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
+    match value:
+        case [bytes(tap_id), operation, amount, bytes(card)] if (
+            len(tap_id) == TAP_ID_BYTES
+            and len(card) == WRISTBAND_ID_BYTES
+            and is_int_in(operation, 0, max(Operation))
+            and is_int_in(amount, 0, AMOUNT_MINOR_MAX)
+        ):
+            return UnfinishedTap(tap_id, Operation(operation), amount, card)
+        case _:
+            raise BadEnd("an unfinished tap must be [tap_id(16), operation, amount, card(8)]")
+
+
+def _show(end: EndBody) -> dict[str, DisplayValue]:
+    unfinished: list[DisplayValue] = [
+        {
+            "tap": tap.tap_id.hex(),
+            "operation": tap.operation.name,
+            "amount_minor": tap.amount_minor,
+            "card": tap.card.hex(),
+        }
+        for tap in end.unfinished
+    ]
+    return {"money": None if end.money is None else show_head(end.money), "unfinished": unfinished}
+
+
+END: Final = EntryDefinition(Kind.END, Lane.CONTROL, lambda body, root: decode_end(body), _show, SELLING)

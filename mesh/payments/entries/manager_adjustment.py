@@ -1,0 +1,212 @@
+"""MANAGER_ADJUSTMENT: a manager moves an amount between a wristband, a bar or trader, and the venue.
+
+::
+
+    body = [reason, subject(16), number, card(0 or 8), [wristband, sales, top_ups, trader], serial or null, trader,
+            night, [] or [first_seq, last_seq, [other(16), ...]], note]
+
+:mod:`mesh.payments.views.wristbands.adjustments` decides which adjustments are in effect (docs/spec/adjustments.md).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from mesh.core.codec import Value, decode_array, encode
+from mesh.core.device_name import check_device_name
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.revocation import encode_serial, is_encoded_serial
+from mesh.errors import PeerError
+from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, NIGHTS_MAX
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
+from mesh.payments.entries.night import REASON_CHARS_MAX
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+
+NO_WRISTBAND: Final = b""
+
+
+class BadManagerAdjustment(PeerError):
+    """Malformed MANAGER_ADJUSTMENT entry body."""
+
+
+class Reason(IntEnum):
+    MISSING_TAPS = 0
+    """Posts a gap in a wristband's history. The subject is the record that ends it."""
+    UNTRUSTED_TAP = 1
+    """Moves a tap from suspense to the wristband or to the venue. The subject is the record that it wrote."""
+    PAID_BY_HAND = 2
+    EXPIRY = 3
+    CORRECTION = 4
+    OWN_PURCHASES = 5
+    """Charges a replacement for what its guest spent with the previous wristband."""
+    DUPLICATE_CREDIT = 6
+    """Takes a ticket's duplicate credit out of the top-ups and the wristband. The subject is its TICKET_LOAD entry."""
+
+
+class GapExtent(NamedTuple):
+    """The write counters of a gap, inclusive. `others` are the known records of clones that have such a counter."""
+
+    first_seq: int
+    last_seq: int
+    others: tuple[bytes, ...] = ()
+
+
+UNFINISHED_TOP_UP: Final = GapExtent(0, 0)
+"""The gap of a torn top-up whose record is unknown. No record has this counter, and the subject is the tap id."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ManagerAdjustment:
+    """Each amount may be negative. The venue bears or gains their difference, :attr:`venue_cost_minor`."""
+
+    reason: Reason
+    subject: bytes
+    """Of the adjustments with one wristband, reason and subject, only one counts."""
+    number: int = 1
+    """One more than that of the adjustment which this one supersedes."""
+    card: bytes = NO_WRISTBAND
+    wristband_minor: int = 0
+    """Added to the wristband's balance."""
+    serial: int | None = None
+    """The bar or till. Without one, `sales_minor` and `top_ups_minor` are the organiser's."""
+    sales_minor: int = 0
+    """Added to its wristband sales."""
+    top_ups_minor: int = 0
+    """Added to the money that it took for top-ups; negative for a cash payout."""
+    trader: str = ""
+    trader_minor: int = 0
+    """Added to what the trader is due, free of commission."""
+    night: int = 1
+    gap: GapExtent | None = None
+    note: str = ""
+
+    @property
+    def amounts(self) -> tuple[int, int, int, int]:
+        return self.wristband_minor, self.sales_minor, self.top_ups_minor, self.trader_minor
+
+    @property
+    def venue_cost_minor(self) -> int:
+        return self.wristband_minor + self.sales_minor + self.trader_minor - self.top_ups_minor
+
+    @property
+    def posts_taps(self) -> bool:
+        return self.reason in {Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP}
+
+    def cancelled(self) -> ManagerAdjustment:
+        return replace(self, wristband_minor=0, sales_minor=0, top_ups_minor=0, trader_minor=0)
+
+    def covers(self, record: bytes, seq: int) -> bool:
+        """Return True if the record with this hash prefix and write counter belongs to the gap that this fills."""
+        if self.gap is None:
+            return False
+        return record == self.subject or (
+            self.gap.first_seq <= seq < self.gap.last_seq and record not in self.gap.others
+        )
+
+    def encode(self) -> bytes:
+        serial = None if self.serial is None else encode_serial(self.serial)
+        gap: list[Value] = [] if self.gap is None else [self.gap.first_seq, self.gap.last_seq, [*self.gap.others]]
+        identity: list[Value] = [int(self.reason), self.subject, self.number, self.card]
+        return encode([*identity, [*self.amounts], serial, self.trader, self.night, gap, self.note])
+
+
+def decode_manager_adjustment(body: bytes) -> ManagerAdjustment:
+    """Decode and validate a MANAGER_ADJUSTMENT body, or raise :class:`BadManagerAdjustment` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [reason, subject, number, bytes(card), list(amounts), serial, str(trader), night, gap, str(note)] if (
+            is_int_in(reason, 0, max(Reason))
+            and is_bytes_of(subject, HASH_PREFIX_BYTES)
+            and is_int_in(number, 1, UINT32_MAX)
+            and len(card) in {0, WRISTBAND_ID_BYTES}
+            and (serial is None or is_encoded_serial(serial))
+            and (not trader or check_device_name(trader) is None)
+            and is_int_in(night, 1, NIGHTS_MAX)
+            and len(note) <= REASON_CHARS_MAX
+            and note.isprintable()
+        ):
+            wristband_minor, sales_minor, top_ups_minor, trader_minor = _parse_amounts(amounts)
+            adjustment = ManagerAdjustment(
+                reason=Reason(reason),
+                subject=subject,
+                number=number,
+                card=card,
+                wristband_minor=wristband_minor,
+                serial=None if serial is None else int.from_bytes(serial, "big"),
+                sales_minor=sales_minor,
+                top_ups_minor=top_ups_minor,
+                trader=trader,
+                trader_minor=trader_minor,
+                night=night,
+                gap=_parse_gap(gap),
+                note=note,
+            )
+        case _:
+            raise BadManagerAdjustment(
+                "an adjustment must be [reason, subject, number, card, amounts, serial, trader, night, gap, note]"
+            )
+    _check_parties(adjustment)
+    return adjustment
+
+
+def _parse_amounts(values: list[Value]) -> list[int]:
+    amounts = [value for value in values if is_int_in(value, -AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX)]
+    if not len(amounts) == len(values) == 4:
+        raise BadManagerAdjustment("an adjustment's amounts must be [wristband, sales, top_ups, trader]")
+    return amounts
+
+
+def _parse_gap(value: Value) -> GapExtent | None:
+    match value:
+        case []:
+            return None
+        case [first, last, list(values)] if is_int_in(first, 0, UINT32_MAX) and is_int_in(last, first, UINT32_MAX):
+            others = tuple(other for other in values if is_bytes_of(other, HASH_PREFIX_BYTES))
+            if len(others) == len(values):
+                return GapExtent(first, last, others)
+    raise BadManagerAdjustment("an adjustment's gap must be [] or [first_seq, last_seq, others]")
+
+
+def _check_parties(one: ManagerAdjustment) -> None:
+    is_correction, fills_gap = one.reason is Reason.CORRECTION, one.reason is Reason.MISSING_TAPS
+    if fills_gap != (one.gap is not None):
+        raise BadManagerAdjustment("an adjustment names a gap if, and only if, it is for missing taps")
+    if not one.card and (one.wristband_minor or not is_correction):
+        raise BadManagerAdjustment("this adjustment needs a wristband")
+    if one.reason is Reason.DUPLICATE_CREDIT:
+        if one.sales_minor or one.serial is not None or not one.top_ups_minor <= one.wristband_minor <= 0:
+            raise BadManagerAdjustment("a duplicate credit lowers the top-ups, and the wristband by at most as much")
+    elif (one.sales_minor or one.top_ups_minor) and not (is_correction or fills_gap):
+        raise BadManagerAdjustment("only corrections and missing taps change sales or top-ups")
+    if one.trader_minor and not (is_correction and one.trader):
+        raise BadManagerAdjustment("only a correction that names a trader changes what the trader is due")
+
+
+def _show(adjustment: ManagerAdjustment) -> dict[str, DisplayValue]:
+    return {
+        "reason": adjustment.reason.name.lower(),
+        "subject": adjustment.subject.hex(),
+        "number": adjustment.number,
+        "card": adjustment.card.hex(),
+        "wristband_minor": adjustment.wristband_minor,
+        "serial": "" if adjustment.serial is None else str(adjustment.serial),
+        "sales_minor": adjustment.sales_minor,
+        "top_ups_minor": adjustment.top_ups_minor,
+        "trader": adjustment.trader,
+        "trader_minor": adjustment.trader_minor,
+        "night": adjustment.night,
+        "gap": [] if adjustment.gap is None else [adjustment.gap.first_seq, adjustment.gap.last_seq],
+        "note": adjustment.note,
+    }
+
+
+MANAGER_ADJUSTMENT: Final = EntryDefinition(
+    Kind.MANAGER_ADJUSTMENT,
+    Lane.CONTROL,
+    lambda body, root: decode_manager_adjustment(body),
+    _show,
+    frozenset({Role.MANAGER}),
+)

@@ -1,0 +1,58 @@
+"""REISSUE_OVERRIDE: a manager's PIN allowed a till to replace a wristband without its access code.
+
+::
+
+    body = [wristband(8), amount_minor, cashier]
+
+It is committed before the reissue is armed, so it also exists if that was cancelled. No balance depends on it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.core.codec import decode_array, encode
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.errors import PeerError
+from mesh.limits import ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.fields import UINT32_MAX, is_int_in
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+
+
+class BadReissueOverride(PeerError):
+    """Malformed REISSUE_OVERRIDE entry body."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReissueOverride:
+    wristband: bytes
+    amount_minor: int
+    """The balance to move."""
+    cashier: int
+
+    def encode(self) -> bytes:
+        return encode([self.wristband, self.amount_minor, self.cashier])
+
+
+def decode_reissue_override(body: bytes) -> ReissueOverride:
+    """Decode and validate a REISSUE_OVERRIDE body, or raise :class:`BadReissueOverride` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [bytes(wristband), amount, cashier] if (
+            len(wristband) == WRISTBAND_ID_BYTES
+            and is_int_in(amount, 0, TOTAL_MINOR_MAX)
+            and is_int_in(cashier, 0, UINT32_MAX)
+        ):
+            return ReissueOverride(wristband, amount, cashier)
+        case _:
+            raise BadReissueOverride("a REISSUE_OVERRIDE body must be [wristband(8), amount_minor, cashier]")
+
+
+def _show(body: ReissueOverride) -> dict[str, DisplayValue]:
+    return {"card": body.wristband.hex(), "amount_minor": body.amount_minor, "cashier": body.cashier}
+
+
+REISSUE_OVERRIDE: Final = EntryDefinition(
+    Kind.REISSUE_OVERRIDE, Lane.MONEY, lambda body, root: decode_reissue_override(body), _show, frozenset({Role.TILL})
+)

@@ -1,0 +1,42 @@
+"""SIGHTING: a record that a till read from a wristband, and that none of its stored entries explains.
+
+The body is ``[record]``, with the record's signature or MAC. The entry moves no money. It shows a missing tap although
+no later tap reads the record, as after a cash payout at a till that was then destroyed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from mesh.core.codec import decode_array, encode
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.errors import PeerError
+from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
+from mesh.payments.entries.tap import show_record
+from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, decode_record
+
+
+class BadSighting(PeerError):
+    """Malformed SIGHTING entry body."""
+
+
+def encode_sighting(sealed: bytes) -> bytes:
+    return encode([sealed])
+
+
+def decode_sighting(body: bytes) -> bytes:
+    """Return the record with its unverified signature or MAC, or raise :class:`BadSighting` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [bytes(sealed)] if (
+            len(sealed) in {SIGNED_RECORD_BYTES, MAC_RECORD_BYTES} and decode_record(sealed[:RECORD_BYTES]).seq
+        ):
+            return sealed
+        case _:
+            raise BadSighting("a SIGHTING body must be [record], with its signature or MAC")
+
+
+SIGHTING: Final = EntryDefinition(
+    Kind.SIGHTING, Lane.CONTROL, lambda body, root: decode_sighting(body), show_record, frozenset({Role.TILL})
+)

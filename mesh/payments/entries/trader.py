@@ -1,0 +1,260 @@
+"""A manager's records about traders (docs/spec/statement.md). They change no balance and no posting.
+
+::
+
+    TRADER           = [revision, name, commission, commission_vat, is_on_net, first_night, last_night, [serial, ...]]
+    TRADER_PAYMENT   = [name, day, amount_minor, repeat, is_cancelled]
+    TRADER_STATEMENT = [number, name, night, day, previous, digest(32), [amount_minor, ...], known_entries]
+
+ADJUSTED_STATEMENT is a TRADER_STATEMENT with one more amount, the sum of the managers' corrections, which is not 0.
+
+These entries reach every device and cannot be erased, so the trader's business name is their only text.
+"""
+
+from __future__ import annotations
+
+from dataclasses import astuple, dataclass
+from datetime import date
+from typing import Final, NamedTuple, TypeGuard
+
+from mesh.core.codec import Value, decode_array, encode
+from mesh.core.device_name import check_device_name
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.revocation import encode_serial, is_encoded_serial
+from mesh.errors import PeerError
+from mesh.limits import ENTRY_BODY_BYTES_MAX, NIGHTS_MAX, TRADER_AMOUNT_MINOR_MAX, TRADER_BARS_MAX
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
+from mesh.payments.entries.sale import RATE_MAX
+
+RULES_TRADERS: Final = 4
+"""The accounting rules version from which these entries have an effect."""
+ORGANISER: Final = ""
+"""The name under which bars are taken back from their traders."""
+_MANAGERS: Final = frozenset({Role.MANAGER})
+_EPOCH_ORDINAL: Final = date(1970, 1, 1).toordinal()
+
+
+class BadTraderEntry(PeerError):
+    """Malformed TRADER, TRADER_PAYMENT or TRADER_STATEMENT entry body."""
+
+
+@dataclass(frozen=True, slots=True)
+class Commission:
+    """The organiser's share of a trader's sales. Both rates are in hundredths of a percent."""
+
+    rate: int = 0
+    vat_rate: int = 0
+    """The VAT that is added to the commission."""
+    is_on_net: bool = False
+    """True if the rate applies to sales without their VAT."""
+
+
+@dataclass(frozen=True, slots=True)
+class Assignment:
+    """Sets a trader's commission for the whole event, and gives it these registers for these nights."""
+
+    revision: int
+    """One more than the highest that the manager knew. Higher revisions override lower ones."""
+    trader: str
+    commission: Commission
+    nights: range
+    serials: frozenset[int]
+
+    def encode(self) -> bytes:
+        serials: list[Value] = [encode_serial(serial) for serial in sorted(self.serials)]
+        return encode([self.revision, self.trader, *astuple(self.commission), self.nights[0], self.nights[-1], serials])
+
+
+@dataclass(frozen=True, slots=True)
+class Payment:
+    """Money that the organiser paid to a trader, or received from it if negative. Equal entries are one payment."""
+
+    trader: str
+    day: date
+    amount_minor: int
+    repeat: int = 0
+    """The number of earlier payments with this trader, day and amount."""
+    is_cancelled: bool = False
+    """True for the entry that cancels the payment."""
+
+    def encode(self) -> bytes:
+        return encode([self.trader, _day_number(self.day), self.amount_minor, self.repeat, self.is_cancelled])
+
+
+class Amounts(NamedTuple):
+    """The totals of a statement, in minor units. Their order is that of the entry."""
+
+    sales: int = 0
+    """Less refunds, by all payment methods, with VAT, and without deposits and tips."""
+    sales_vat: int = 0
+    tips: int = 0
+    deposits_charged: int = 0
+    deposits_returned: int = 0
+    owed: int = 0
+    """Wristband and voucher payments less refunds: what the ledger owes the bars."""
+    top_ups: int = 0
+    payouts: int = 0
+    commission: int = 0
+    commission_vat: int = 0
+    paid: int = 0
+    corrections: int = 0
+    """What managers have added to the amount due, free of commission."""
+
+    def stored(self) -> tuple[int, ...]:
+        """Return the totals as entries and files have them. Earlier releases know no corrections."""
+        return tuple(self) if self.corrections else self[:-1]
+
+
+@dataclass(frozen=True, slots=True)
+class IssuedStatement:
+    number: int
+    trader: str
+    night: int
+    """0 for the whole event."""
+    day: date
+    previous: int
+    """The number of the statement that this one replaces, or 0."""
+    digest: bytes
+    """Identifies the contents, without the number and the day."""
+    amounts: Amounts
+    known_entries: int = 0
+    """The number of money entries, of all devices, from which it was issued."""
+
+    @property
+    def kind(self) -> Kind:
+        return Kind.ADJUSTED_STATEMENT if self.amounts.corrections else Kind.TRADER_STATEMENT
+
+    def encode(self) -> bytes:
+        header = self.number, self.trader, self.night, _day_number(self.day), self.previous
+        return encode([*header, self.digest, list(self.amounts.stored()), self.known_entries])
+
+
+def decode_assignment(body: bytes) -> Assignment:
+    """Decode and validate a TRADER body, or raise :class:`BadTraderEntry` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [revision, str(trader), rate, vat_rate, bool(is_on_net), first, last, list(encoded)] if (
+            is_int_in(revision, 1, UINT32_MAX)
+            and (trader == ORGANISER or _is_name(trader))
+            and is_int_in(rate, 0, RATE_MAX)
+            and is_int_in(vat_rate, 0, RATE_MAX)
+            and is_int_in(first, 1, NIGHTS_MAX)
+            and is_int_in(last, first, NIGHTS_MAX)
+            and len(encoded) <= TRADER_BARS_MAX
+        ):
+            serials = [int.from_bytes(serial, "big") for serial in encoded if is_encoded_serial(serial)]
+            if len(serials) == len(encoded) and serials == sorted(set(serials)):
+                commission = Commission(rate, vat_rate, is_on_net)
+                return Assignment(revision, trader, commission, range(first, last + 1), frozenset(serials))
+            raise BadTraderEntry("the serials of a TRADER body must be distinct and ascending")
+        case _:
+            raise BadTraderEntry(
+                "a TRADER body must be [revision, name, commission, VAT, is_on_net, first night, last night, serials]"
+            )
+
+
+def decode_payment(body: bytes) -> Payment:
+    """Decode and validate a TRADER_PAYMENT body, or raise :class:`BadTraderEntry` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [trader, day, amount, repeat, bool(is_cancelled)] if (
+            _is_name(trader) and _is_day(day) and _is_amount(amount) and amount and is_int_in(repeat, 0, UINT32_MAX)
+        ):
+            return Payment(trader, _date_of(day), amount, repeat, is_cancelled)
+        case _:
+            raise BadTraderEntry("a TRADER_PAYMENT body must be [name, day, amount_minor, repeat, is_cancelled]")
+
+
+def decode_issued_statement(body: bytes, kind: Kind = Kind.TRADER_STATEMENT) -> IssuedStatement:
+    """Decode and validate a statement of this kind, or raise :class:`BadTraderEntry` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [number, trader, night, day, previous, digest, list(values), known] if (
+            is_int_in(number, 1, UINT32_MAX)
+            and _is_name(trader)
+            and is_int_in(night, 0, NIGHTS_MAX + 1)
+            and _is_day(day)
+            and is_int_in(previous, 0, number - 1)
+            and is_int_in(known, 0, UINT32_MAX)
+            and is_bytes_of(digest, DIGEST_BYTES)
+            and len(amounts := [value for value in values if _is_amount(value)]) == len(values)
+            and len(amounts) == len(Amounts._fields) - (kind is Kind.TRADER_STATEMENT)
+            and (kind is Kind.TRADER_STATEMENT or amounts[-1])
+        ):
+            return IssuedStatement(number, trader, night, _date_of(day), previous, digest, Amounts(*amounts), known)
+        case _:
+            raise BadTraderEntry(
+                "a TRADER_STATEMENT body must be [number, name, night, day, previous, digest, totals, known entries]"
+            )
+
+
+def _is_name(value: Value) -> TypeGuard[str]:
+    return isinstance(value, str) and check_device_name(value) is None
+
+
+def _is_amount(value: Value) -> TypeGuard[int]:
+    return is_int_in(value, -TRADER_AMOUNT_MINOR_MAX, TRADER_AMOUNT_MINOR_MAX)
+
+
+def _is_day(value: Value) -> TypeGuard[int]:
+    return is_int_in(value, 0, _day_number(date.max))
+
+
+def _day_number(day: date) -> int:
+    return day.toordinal() - _EPOCH_ORDINAL
+
+
+def _date_of(number: int) -> date:
+    return date.fromordinal(number + _EPOCH_ORDINAL)
+
+
+def _show_assignment(assignment: Assignment) -> dict[str, DisplayValue]:
+    return {
+        "revision": assignment.revision,
+        "trader": assignment.trader,
+        "commission": assignment.commission.rate,
+        "commission_vat": assignment.commission.vat_rate,
+        "is_on_net": assignment.commission.is_on_net,
+        "first_night": assignment.nights[0],
+        "last_night": assignment.nights[-1],
+        "serials": [str(serial) for serial in sorted(assignment.serials)],
+    }
+
+
+def _show_payment(payment: Payment) -> dict[str, DisplayValue]:
+    return {
+        "trader": payment.trader,
+        "day": payment.day.isoformat(),
+        "amount_minor": payment.amount_minor,
+        "repeat": payment.repeat,
+        "is_cancelled": payment.is_cancelled,
+    }
+
+
+def _show_statement(issued: IssuedStatement) -> dict[str, DisplayValue]:
+    return {
+        "number": issued.number,
+        "trader": issued.trader,
+        "night": issued.night,
+        "day": issued.day.isoformat(),
+        "previous": issued.previous,
+        "digest": issued.digest.hex(),
+        "known_entries": issued.known_entries,
+        **{f"{name}_minor": amount for name, amount in issued.amounts._asdict().items()},
+    }
+
+
+TRADER: Final = EntryDefinition(
+    Kind.TRADER, Lane.CONTROL, lambda body, root: decode_assignment(body), _show_assignment, _MANAGERS
+)
+TRADER_PAYMENT: Final = EntryDefinition(
+    Kind.TRADER_PAYMENT, Lane.CONTROL, lambda body, root: decode_payment(body), _show_payment, _MANAGERS
+)
+TRADER_STATEMENT: Final = EntryDefinition(
+    Kind.TRADER_STATEMENT, Lane.CONTROL, lambda body, root: decode_issued_statement(body), _show_statement, _MANAGERS
+)
+ADJUSTED_STATEMENT: Final = EntryDefinition(
+    Kind.ADJUSTED_STATEMENT,
+    Lane.CONTROL,
+    lambda body, root: decode_issued_statement(body, Kind.ADJUSTED_STATEMENT),
+    _show_statement,
+    _MANAGERS,
+)

@@ -1,0 +1,31 @@
+"""FORK_PROOF and REVOCATION: entries that end the trust in a log or in a device.
+
+Both bodies can be verified with the venue's root certificate alone, so any device may publish them.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from mesh.core.chain import KnownHead
+from mesh.core.fork import ForkProof, check_fork_proof
+from mesh.core.kinds import Kind, Lane
+from mesh.core.revocation import RevocationStatement, parse_revocation
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_head
+
+
+def _show_fork_proof(proof: ForkProof) -> dict[str, DisplayValue]:
+    return {"log": proof.log_id.hex(), "at_seq": proof.seq}
+
+
+FORK_PROOF: Final = EntryDefinition(Kind.FORK_PROOF, Lane.CONTROL, check_fork_proof, _show_fork_proof)
+
+
+def _show_revocation(statement: RevocationStatement) -> dict[str, DisplayValue]:
+    cut: list[DisplayValue] = [
+        show_head(KnownHead(log_id, head.seq, head.id)) for log_id, head in statement.cut.items()
+    ]
+    return {"serial": str(statement.serial), "number": statement.number, "cut": cut}
+
+
+REVOCATION: Final = EntryDefinition(Kind.REVOCATION, Lane.CONTROL, parse_revocation, _show_revocation)

@@ -1,0 +1,1 @@
+"""Amounts, codes and signed statements that payments use outside log entries, or in several kinds of them. No I/O."""

@@ -1,0 +1,49 @@
+"""Short phrases that the output of several commands shares."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime, tzinfo
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Operation
+from mesh.core.text import format_count
+from mesh.payments.formats.currency import Currency
+from mesh.payments.service.notice_text import roles_text
+
+
+def format_entries(number: int, adjective: str = "log") -> str:
+    return format_count(number, f"{adjective} entry", f"{adjective} entries")
+
+
+def operation_label(operation: Operation, *, is_void: bool = False) -> str:
+    """Name an operation. `is_void` is True for a payout that voids a top-up."""
+    if is_void:
+        return "top-up void"
+    return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
+
+
+def format_local_minute(time_ms: int) -> str:
+    return format_time(time_ms, "%Y-%m-%d %H:%M", zone=None)
+
+
+def money_format(currency: Currency | None) -> Callable[[int], str]:
+    """Return the formatter for amounts. It uses minor units while the venue's currency is unknown."""
+    return (lambda minor: f"{minor} minor units") if currency is None else currency.format
+
+
+def total_label(operation: Operation) -> str:
+    """Name a sum of taps, in which the voids of top-ups count as payouts."""
+    return "payout or top-up void" if operation is Operation.PAYOUT else operation_label(operation)
+
+
+def format_time(time_ms: int, pattern: str, *, zone: tzinfo | None = UTC) -> str:
+    """Format a timestamp from a log in `zone` (None: local time). Devices can sign times that are out of range."""
+    try:
+        return datetime.fromtimestamp(time_ms / 1000, zone).astimezone(zone).strftime(pattern)
+    except (ValueError, OverflowError, OSError):
+        return f"{time_ms} ms"
+
+
+def describe_device(certificate: DeviceCertificate) -> str:
+    return f"{certificate.name!r} ({roles_text(certificate)}), fingerprint {certificate.fingerprint}"

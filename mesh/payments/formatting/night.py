@@ -1,0 +1,212 @@
+"""The night report as text for a terminal."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import starmap
+from typing import Final
+
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.giveaways import format_giveaways
+from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.night.report import (
+    BY_COURIER,
+    DeviceState,
+    Drawer,
+    Gateway,
+    NightFigures,
+    NightReport,
+    Presence,
+    ScopeKind,
+    SellingDevice,
+    Severity,
+)
+from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.reports.labels import LOSS_LABELS
+
+_ROUTINE_LINES_MAX: Final = 20
+_MARKS: Final = {Severity.BLOCKING: "!!", Severity.WARNING: " !"}
+PLACE_LABELS: Final = {
+    "on wristbands": "owed to guests (on wristbands)",
+    "at bars only": "sales not settled: at bars",
+    "on phones": "sales not settled: on courier phones",
+    "at the gateway": "sales not settled: at the gateway",
+    "in the ledger": "sales settled",
+    "bank payouts": "signed bank payouts",
+    "donations": "donated",
+    "paid by hand": "paid to guests by hand",
+    "expired": "expired balances",
+    "corrections for traders": "corrections for traders",
+}
+STATE_LABELS: Final = {BY_COURIER: "awaiting a courier"} | {state: state.replace("_", " ") for state in DeviceState}
+
+
+def night_lines(report: NightReport) -> Iterator[str]:
+    """Yield the verdict and the problems, followed by the details."""
+    wording = Wording(Currency(report.currency, report.exponent), report.unix_ms)
+    states = Counter(STATE_LABELS[bar.shown_state] for bar in report.devices)
+    sections = {
+        "Problems, worst first": _problem_lines(report),
+        **(_event_money(report, wording) if report.scope is ScopeKind.EVENT else _night_money(report, wording)),
+        "Posted by managers, included above": _amount_lines(report.adjusted_takings(), wording),
+        "Nights": _nights_table(report.nights, wording),
+        f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": _abridged_table(
+            ("Bar", "Status", "Next step"),
+            [(_bar_cells(bar, wording), bar.is_complete) for bar in report.devices],
+            "bars need no further action",
+        ),
+        "Gateways": _gateway_table(report.gateways, wording),
+        "Cash drawers": _abridged_table(
+            ("Drawer", "Shift", "Expected", "Counted", "Difference"),
+            [(_drawer_cells(drawer, wording), drawer.difference_minor == 0) for drawer in report.drawers],
+            "counts show no difference",
+            "<<>",
+        ),
+        f"Giveaways and cash out, night {report.night}": _giveaway_lines(report, wording),
+        "Losses and amounts in suspense, whole event": format_table(
+            ((LOSS_LABELS[loss.account], wording.money(loss.amount_minor), loss.text) for loss in report.losses), "<><"
+        ),
+    }
+    return join_sections(_heading_lines(report, wording), *starmap(format_section, sections.items()))
+
+
+def _abridged_table(
+    headings: Sequence[str], rows: Sequence[tuple[Sequence[str], bool]], routine: str, align: str = "<"
+) -> Iterator[str]:
+    """Yield the rows that need attention, then the routine ones, which are marked True, or only their number."""
+    shown = [cells for cells, is_routine in rows if not is_routine]
+    others = [cells for cells, is_routine in rows if is_routine]
+    is_abridged = len(others) > _ROUTINE_LINES_MAX
+    if listed := shown if is_abridged else shown + others:
+        yield from format_table([headings, *listed], align)
+    if is_abridged:
+        yield f"{len(others)} {routine}; --json lists them."
+
+
+def _giveaway_lines(report: NightReport, wording: Wording) -> list[str]:
+    if len(report.giveaways) <= _ROUTINE_LINES_MAX:
+        return format_giveaways(report.giveaways, wording.money)
+    totals = Counter[str]()
+    for one in report.giveaways:
+        totals[one.label] += one.amount_minor
+    return [*_amount_lines(totals, wording), "--json and 'tapmesh report' list them by cashier."]
+
+
+def _heading_lines(report: NightReport, wording: Wording) -> Iterator[str]:
+    observer = report.observer
+    source = observer.name if observer.is_running else f"{observer.name} (not running)"
+    update = "never" if observer.newest_ms is None else wording.clock(observer.newest_ms)
+    yield f"COMPLETE: {report.verdict}" if report.is_complete else f"NOT COMPLETE: {report.verdict}"
+    yield f"{report.venue}, night {report.night}. Source: {source}. Last update from other devices: {update}."
+    for night in report.earlier_nights:
+        yield f"Night {night.night} is {'complete' if night.is_complete else 'incomplete'}."
+
+
+def _problem_lines(report: NightReport) -> Iterator[str]:
+    for problem in report.problems:
+        yield f"{_MARKS[problem.severity]} {problem.text}"
+        yield f"   {problem.remedy}"
+
+
+def _event_money(report: NightReport, wording: Wording) -> dict[str, Iterable[str]]:
+    sources = {label: amount for label, amount in report.money_sources().items() if amount}
+    source_lines = [*_summed_lines(sources, wording), *_unsettled_top_ups(report, wording)]
+    if at_risk_minor := report.totals.at_risk_minor:
+        source_lines.append(f"Open cases put another {wording.money(at_risk_minor)} at risk.")
+    return {
+        "Where the money is, whole event": _summed_lines(_label_places(report.money_places()), wording),
+        "Where it came from": source_lines,
+    }
+
+
+def _night_money(report: NightReport, wording: Wording) -> dict[str, Iterable[str]]:
+    title = "after the end of the event" if report.scope is ScopeKind.CORRECTIONS else f"in night {report.night}"
+    money, totals = report.money, report.totals
+    top_ups = _amount_lines({"top-ups less payouts": money.top_ups_minor}, wording)
+    suspense_minor = totals.suspense_minor + totals.untrusted_top_ups_minor
+    unpaid = {"lost": totals.lost_minor, "in suspense": suspense_minor, "at risk": totals.at_risk_minor}
+    event = {"owed to guests": report.owed_to_guests_minor} | {key: minor for key, minor in unpaid.items() if minor}
+    return {
+        f"Sales less refunds {title}": _summed_lines(_label_places(report.sales_places()), wording),
+        f"Top-ups {title}": [*top_ups, *_unsettled_top_ups(report, wording)],
+        "Whole event so far": _amount_lines(event, wording),
+    }
+
+
+def _label_places(amounts: Mapping[str, int]) -> dict[str, int]:
+    return {PLACE_LABELS[place]: amount for place, amount in amounts.items()}
+
+
+def _amount_lines(amounts: Mapping[str, int], wording: Wording) -> list[str]:
+    return format_table(((label.capitalize(), wording.money(amount)) for label, amount in amounts.items()), "<>")
+
+
+def _summed_lines(amounts: Mapping[str, int], wording: Wording) -> list[str]:
+    return _amount_lines({**amounts, "total": sum(amounts.values())} if len(amounts) > 1 else amounts, wording)
+
+
+def _unsettled_top_ups(report: NightReport, wording: Wording) -> Iterator[str]:
+    if unsettled_minor := report.money.unsettled_top_ups_minor:
+        yield f"Of the top-ups less payouts, {wording.money(unsettled_minor)} is not settled yet."
+
+
+def _nights_table(nights: Sequence[NightFigures], wording: Wording) -> list[str]:
+    """Return nothing while the event has a single night."""
+    if len(nights) < 2:
+        return []
+    amounts = [
+        ("Corrections" if one.is_corrections else f"Night {one.night}", one.sales_minor, one.top_ups_minor)
+        for one in nights
+    ]
+    amounts.append(("Whole event", sum(one.sales_minor for one in nights), sum(one.top_ups_minor for one in nights)))
+    rows = [(label, wording.money(sales), wording.money(top_ups)) for label, sales, top_ups in amounts]
+    return format_table([("Period", "Sales less refunds", "Top-ups less payouts"), *rows], "<>")
+
+
+def _bar_cells(bar: SellingDevice, wording: Wording) -> tuple[str, ...]:
+    if bar.state is DeviceState.CLOSED and bar.closed_ms is not None:
+        state = f"Closed at {wording.clock(bar.closed_ms)}"
+    elif bar.shown_state in {DeviceState.ACTIVE, DeviceState.SILENT, BY_COURIER}:
+        state = _presence_text(bar.presence, wording)
+    else:
+        state = STATE_LABELS[bar.state].capitalize()
+    later = ", with later sales" if bar.has_later_sales else ""
+    return bar.label or bar.name, state + later, bar.action or "None"
+
+
+def _presence_text(presence: Presence, wording: Wording) -> str:
+    if presence.is_active:
+        return "Active"
+    if presence.awaits_courier:
+        due_ms = presence.courier_due_ms
+        return "Awaiting a courier" if due_ms is None else f"Courier due by {wording.clock(due_ms)}"
+    return "No contact yet" if presence.heard_ms is None else f"Silent since {wording.clock(presence.heard_ms)}"
+
+
+def _gateway_table(gateways: Sequence[Gateway], wording: Wording) -> list[str]:
+    rows = [
+        (
+            gateway.name,
+            _presence_text(gateway.presence, wording),
+            _uplink_text(gateway, wording),
+            "Unknown" if gateway.unforwarded_entries is None else f"{gateway.unforwarded_entries:,}",
+        )
+        for gateway in gateways
+    ]
+    return format_table([("Gateway", "Status", "Uplink", "Entries to send"), *rows], "<<<>") if rows else []
+
+
+def _uplink_text(gateway: Gateway, wording: Wording) -> str:
+    if gateway.uplink_up is None or not gateway.presence.is_active:
+        return "Unknown"
+    since = "" if gateway.uplink_down_since_ms is None else f" since {wording.clock(gateway.uplink_down_since_ms)}"
+    return "Connected" if gateway.uplink_up else f"Cannot upload{since}"
+
+
+def _drawer_cells(drawer: Drawer, wording: Wording) -> tuple[str, ...]:
+    expected = wording.money(drawer.expected_minor)
+    if drawer.counted_minor is None or drawer.difference_minor is None:
+        return drawer.device, "Open", expected, "not yet"
+    counted, difference = wording.money(drawer.counted_minor), wording.money(drawer.difference_minor)
+    return drawer.device, f"Z {drawer.z}", expected, counted, difference

@@ -1,0 +1,28 @@
+"""The table of sales with their VAT, which `tapmesh report` and `tapmesh settlement takings` share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.register.sales import amount_cells, format_plain_amount
+from mesh.payments.views.sales.totals import SalesTotal
+
+
+def format_sales(
+    heading: str, rows: Sequence[tuple[str, SalesTotal]], currency: Currency, *, quantities: bool = True
+) -> list[str]:
+    """Return the headings, a line per row, and the totals if there are several rows. Lines without VAT are all net."""
+    total = SalesTotal()
+    for _, sold in rows:
+        total.add(0, sold.gross_minor, sold.net_minor)
+
+    def cells(label: str, sold: SalesTotal) -> tuple[str, ...]:
+        gross, _, vat = amount_cells(sold, currency)
+        quantity = [f"{sold.quantity:,}" if sold.quantity else ""] if quantities else []
+        return label, *quantity, gross, format_plain_amount(sold.without_vat_minor, currency), vat
+
+    headings = (heading, *(["Quantity"] if quantities else []), "Gross", "Net", "VAT")
+    totals = [cells("Total", total)] if len(rows) > 1 else []
+    return format_table([headings, *(cells(*row) for row in rows), *totals], "<>")

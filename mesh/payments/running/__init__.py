@@ -1,0 +1,1 @@
+"""A running payment device and its background tasks. Start with `device`."""

@@ -1,0 +1,85 @@
+"""Sign CONFIRMATION entries, which say that a device and its peers have the updates (docs/spec/updates.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+from typing import Final, NoReturn
+
+import trio
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.limits import CONFIRMATION_DEVICES_MAX, CONFIRMATION_UPDATES_MAX
+from mesh.payments.device.heartbeat_schedule import QUOTA_SHARE_MAX
+from mesh.payments.entries.confirmation import encode_confirmation
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.running.device import Device
+from mesh.payments.running.notices import TicketLoadedTwice
+from mesh.payments.service.heartbeats import append_telemetry
+from mesh.payments.service.tickets import acknowledge_ticket_lists
+from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
+
+INTERVAL_S_MIN: Final = 1.0
+INTERVAL_S_PER_DEVICE: Final = 0.05
+"""A large venue collects more updates in each entry."""
+
+
+async def run_confirmations(device: Device) -> NoReturn:
+    """Confirm updates and ticket lists, and announce each ticket that was loaded twice."""
+    announced = set[int]()
+    while True:
+        await trio.sleep(max(INTERVAL_S_MIN, INTERVAL_S_PER_DEVICE * len(device.devices.all())))
+        updates = await read_updates(device)
+        for update in updates:
+            if update.ticket is not None and update.id not in announced:
+                announced.add(update.id)
+                device.notify(TicketLoadedTwice(update.ticket))
+        await confirm_updates(device, updates)
+        await acknowledge_ticket_lists(device)
+
+
+async def read_updates(device: Device) -> list[UrgentUpdate]:
+    """Return the device's urgent updates, without delaying a tap."""
+    views = device.views
+    await device.precedence.yield_to_tap()
+    with views.changing:
+        stale = views.urgent_updates.stale_wristbands()
+    for card in stale:
+        with views.changing:
+            views.urgent_updates.evaluate(card)
+        await trio.lowlevel.checkpoint()
+        await device.precedence.yield_to_tap()
+    with views.changing:
+        return views.urgent_updates.all()
+
+
+def bars_in_sync(device: Device) -> list[DeviceCertificate]:
+    """Return the readers and tills that store all of this device's entries: itself, and peers whose digest matches."""
+    peers = [peer.peer for peer in device.node.status(trio.current_time()).peers if peer.in_step]
+    return [bar for bar in (device.certificate, *peers) if bar.roles & SELLING]
+
+
+async def confirm_updates(device: Device, updates: Sequence[UrgentUpdate]) -> None:
+    """Append a CONFIRMATION entry if it says something new. Peers are included, because older releases write none.
+
+    It covers the urgent `updates` and the lists. Wristband keys are confirmed only by the device that decrypted them.
+    """
+    with device.views.changing:
+        keys = device.chip_keyring.confirmation_ids()
+        updates = [*updates, *device.views.list_updates.current()]
+    is_revoked = device.certificate.serial in device.trust.revocations
+    if not (updates or keys) or is_revoked or device.usage(Lane.TELEMETRY).share >= QUOTA_SHARE_MAX:
+        return
+    own, update_ids = key_id(device.certificate.log_key), {update.id for update in updates}
+    peers = [bar for bar in (key_id(bar.log_key) for bar in bars_in_sync(device)) if bar != own]
+    with device.views.changing:
+        unconfirmed = device.views.confirmations.unconfirmed
+        new = unconfirmed(update_ids | keys, [own] if device.certificate.roles & SELLING else [])
+        new |= unconfirmed(update_ids, peers)
+    if new:
+        confirmation = {
+            bar: sorted(ids)[:CONFIRMATION_UPDATES_MAX] for bar, ids in islice(new.items(), CONFIRMATION_DEVICES_MAX)
+        }
+        await device.replica.durable()  # The confirmation must not outlive the entries in a power cut.
+        await append_telemetry(device, (Kind.CONFIRMATION, encode_confirmation(confirmation)))

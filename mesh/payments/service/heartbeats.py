@@ -1,0 +1,125 @@
+"""The task that signs a running program's heartbeats (docs/spec/heartbeat.md)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+
+from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.device.own_logs import EntryDraft
+from mesh.payments.device.clock_readings import has_moved
+from mesh.payments.device.heartbeat_schedule import HeartbeatSchedule
+from mesh.payments.device.neighbours import CLOCK_NOISE_MS
+from mesh.payments.entries.clocks import ClockOffset, encode_clocks
+from mesh.payments.entries.fields import UINT32_MAX
+from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PeerLink, UplinkState
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.running.device import Device
+from mesh.shell.storage.own_logs import LogWriter
+
+POLL_S: Final = 0.5
+SLOW_WRITE_S: Final = 1.0
+"""The disk is slow if two heartbeats in a row take longer than this. A register has a stricter check of its own."""
+_OFFICE_ROLES: Final = frozenset({Role.MANAGER, Role.SETTLEMENT})
+
+
+class HeartbeatWriter:
+    """Writes a heartbeat when one is due, or soon after the previous one has become misleading."""
+
+    def __init__(self, device: Device) -> None:
+        self._device = device
+        self._schedule = HeartbeatSchedule(device.usage(Lane.TELEMETRY), trio.current_time())
+        self._previous: Heartbeat | None = None
+        self._previous_clocks: tuple[ClockOffset, ...] = ()
+        self._down_since_s: float | None = None
+        self._slow_writes = 0
+        if not device.certificate.roles & SELLING:
+            device.faults.add_source(lambda: [Fault(FaultCode.DISK_SLOW)] if self._slow_writes >= 2 else [])
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        while True:
+            polled_s = trio.current_time()
+            await trio.sleep_until(min(self._schedule.due_s, polled_s + POLL_S))
+            await self._device.precedence.yield_to_tap()
+            now_s = trio.current_time()
+            if all(uplink.reached for uplink in self._device.uplinks):
+                self._down_since_s = None
+            elif self._down_since_s is None:
+                self._down_since_s = now_s
+            self._schedule.set_changed(self._previous is not None and self._is_outdated(self._previous), now_s)
+            if self._device.neighbours.has_phone_since(polled_s):
+                self._schedule.on_phone(now_s)
+            if now_s >= self._schedule.due_s:
+                await self._write(self._compose(now_s))
+
+    def _is_outdated(self, previous: Heartbeat) -> bool:
+        device = self._device
+        linked = {key_id(peer.log_key) for peer in device.node.links.values()}
+        was_down = previous.uplink is not None and previous.uplink.down_s is not None
+        return (
+            device.neighbours.has_lost(linked)
+            or any(contact.type is ContactType.LOST and contact.party in linked for contact in previous.contacts)
+            or (bool(linked) and not previous.links)
+            or was_down != (self._down_since_s is not None)
+            or previous.zone != device.node.zone
+            or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
+            or has_moved(self._previous_clocks, self._clocks())
+        )
+
+    def _clocks(self) -> tuple[ClockOffset, ...]:
+        return self._device.neighbours.clocks.offsets(self._device.surroundings.unix_ms(), trio.current_time())
+
+    def _skew_s(self) -> int:
+        return self._device.neighbours.skew_s(self._device.surroundings.unix_ms(), trio.current_time())
+
+    def _compose(self, now_s: float) -> Heartbeat:
+        device = self._device
+        lags = {
+            key_id(peer.peer.log_key): min(UINT32_MAX, peer.they_lack.entries + peer.we_lack.entries)
+            for peer in device.node.status(now_s).peers
+        }
+        on_site = [
+            other
+            for other in device.devices.all()
+            if other.roles - _OFFICE_ROLES and other.serial not in device.trust.revocations
+        ]
+        return Heartbeat(
+            next_s=self._schedule.advance(len(on_site), now_s),
+            zone=device.node.zone,
+            skew_s=self._skew_s(),
+            links=tuple(map(PeerLink._make, lags.items())),
+            contacts=device.neighbours.take_contacts(lags, now_s),
+            uplink=self._uplink(now_s),
+        )
+
+    def _uplink(self, now_s: float) -> UplinkState | None:
+        if not self._device.uplinks:
+            return None
+        down_s = None if self._down_since_s is None else int(now_s - self._down_since_s)
+        return UplinkState(down_s, max(uplink.remaining() for uplink in self._device.uplinks))
+
+    async def _write(self, heartbeat: Heartbeat) -> None:
+        clocks, started_s = self._clocks(), trio.current_time()
+        entries = [(Kind.CLOCKS, encode_clocks(clocks))] if has_moved((), clocks) else []
+        if await append_telemetry(self._device, *entries, (Kind.HEARTBEAT, heartbeat.encode())):
+            self._previous, self._previous_clocks = heartbeat, clocks
+            self._slow_writes = self._slow_writes + 1 if trio.current_time() - started_s > SLOW_WRITE_S else 0
+
+
+async def append_telemetry(device: Device, *entries: tuple[Kind, bytes]) -> bool:
+    """Append entries to the telemetry log. Return False instead if that would make a closed bar count as open."""
+    stopped = device.views.ends.ended(device.trust.counts)
+    was_shut_down = any(reader.device.serial == device.certificate.serial for reader in stopped)
+
+    def append(writer: LogWriter) -> bool:
+        # A reader's directory is open in a program that does not sell.
+        if was_shut_down and writer.head(Lane.CONTROL) is None:
+            return False
+        writer.append_all([EntryDraft(Lane.TELEMETRY, kind, body) for kind, body in entries])
+        return True
+
+    await device.precedence.yield_to_tap()
+    return await device.with_pen(append)

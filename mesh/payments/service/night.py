@@ -1,0 +1,63 @@
+"""Read the night report from a device's directory."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib.metadata import entry_points
+from pathlib import Path
+from typing import Any, Final
+
+from mesh.core.kinds import Role
+from mesh.payments.entries.health import disk_faults
+from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.payments.storage.stored_state import open_stored_state
+from mesh.payments.views.night.assemble import NightReporter
+from mesh.payments.views.night.faults import LocalState, StoredHoldings
+from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.scope import NightChoice
+from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
+
+_STATUS_TIMEOUT_S: Final = 5.0
+
+
+@contextmanager
+def open_holdings(directory: Path) -> Iterator[StoredHoldings]:
+    """Read a device's logs without changing them. The device may be running."""
+    root, certificate = read_device_certificates(directory)
+    if Role.SETTLEMENT in certificate.roles:
+        (point,) = entry_points(group="tapmesh.holdings", name="settlement")  # `mesh` does not import `gateway`.
+        with point.load()(directory, certificate, root) as holdings:
+            yield holdings
+    else:
+        with open_stored_state(directory, certificate, root) as state:
+            state.fold_money()
+            yield state
+
+
+def live_status(directory: Path) -> dict[str, Any] | None:
+    """Return the status of the device's program, or None if it is stopped or does not answer."""
+    try:
+        with connect_status(directory, _STATUS_TIMEOUT_S) as client:
+            return client.request()
+    except (NotRunning, NoStatusResponse):
+        return None
+
+
+def read_night(directory: Path, night: NightChoice | None = None, *, closing: bool = False) -> NightReport:
+    """Report on a night with its own figures, or by default on the current one with those of the whole event."""
+    with open_night(directory) as (_, reporter):
+        return reporter.report(night, night_only=night is not None, closing=closing)
+
+
+@contextmanager
+def open_night(directory: Path) -> Iterator[tuple[StoredHoldings, NightReporter]]:
+    """Keep a device's logs open, for reports on any of their nights."""
+    now_ms, live = time.time_ns() // 1_000_000, live_status(directory)
+    with open_holdings(directory) as holdings:
+        # A running program measures the space that it may use itself.
+        disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
+        local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk)
+        yield holdings, NightReporter(holdings, now_ms, live, local)

@@ -1,0 +1,82 @@
+"""Archive a night from a device's directory."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Final
+
+from mesh.core.kinds import Role
+from mesh.errors import TapmeshError
+from mesh.payments.archive.archive import CheckedArchive, Progress, write_archive
+from mesh.payments.service.night import live_status
+from mesh.payments.service.night_end import end_night
+from mesh.payments.service.notice_text import unix_ms
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.division import Night
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.report import NightFigures, NightReport
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.files import replace_advisory_file
+
+ARCHIVED_FILE: Final = "archived-nights.json"
+
+
+@dataclass(frozen=True, slots=True)
+class ArchivedNight:
+    path: Path
+    night: Night
+    checked: CheckedArchive
+    is_published: bool
+    """False if this device's role cannot tell the readers that the night has ended."""
+    is_running: bool
+    """True if the device's program is running."""
+
+
+def archive_night(
+    directory: Path,
+    holdings: Holdings,
+    number: int,
+    place: Callable[[str], Path],
+    format_report: Callable[[NightReport], Iterable[str]],
+    *,
+    allow_incomplete: bool,
+    on_progress: Progress,
+    review: Callable[[NightReport], None] = lambda report: None,
+) -> ArchivedNight:
+    """Archive and end a night, or raise `NotArchived`. `place` maps the default file name to the path to create."""
+    identity, live = load_identity(directory), live_status(directory)
+    report = night_report(holdings, unix_ms(), live, number, closing=True)
+    review(report)
+    night = find_nights(holdings.views)[report.night - 1]
+    stem = "corrections" if night.is_corrections else f"night-{night.number}"
+    path = place(f"{stem}{'' if report.is_complete else '-incomplete'}.zip")
+    checked = write_archive(
+        path,
+        identity,
+        holdings,
+        report,
+        format_report,
+        allow_incomplete=allow_incomplete,
+        live=live,
+        on_progress=on_progress,
+    )
+    if Role.MANAGER in holdings.certificate.roles:
+        archived = archived_figures(directory) | {night.number: report.nights[night.number - 1]}
+        replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(list(map(asdict, archived.values()))).encode())
+    try:
+        return ArchivedNight(path, night, checked, end_night(directory, holdings, report), live is not None)
+    except TapmeshError as error:
+        error.args = (f"{path} was written, but the readers were not notified: {error}",)
+        raise
+
+
+def archived_figures(directory: Path) -> dict[int, NightFigures]:
+    """Return the figures in a manager's newest archive of each night. The record is advisory, and may be missing."""
+    try:
+        return {one["night"]: NightFigures(**one) for one in json.loads((directory / ARCHIVED_FILE).read_bytes())}
+    except (OSError, ValueError, LookupError, TypeError):
+        return {}

@@ -1,0 +1,41 @@
+"""Search a device's views and stored entries for missing taps (:mod:`mesh.payments.views.wristbands.gap_search`)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TypeAlias
+
+from mesh.core.entry import decode_entry, entry_id
+from mesh.payments.entries.tap_body import TapBody, decode_tap
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.gap_search import HistoryGap, find_gaps
+from mesh.payments.views.wristbands.overview import scan_wristbands
+from mesh.payments.views.wristbands.witnesses import WristbandSource
+
+ReadEntry: TypeAlias = Callable[[bytes, int], Iterable[bytes]]
+"""Returns the encoded entries at a log id and seq."""
+
+
+def wristband_source(views: DeviceViews, read_entry: ReadEntry) -> WristbandSource:
+    def load_tap(txn: Transaction) -> TapBody | None:
+        entries = read_entry(views.cards.ref(b"", txn).log_id, txn.seq)
+        return next(
+            (decode_tap(decode_entry(data).body) for data in entries if entry_id(data).startswith(txn.entry_id)), None
+        )
+
+    return WristbandSource(views.cards, views.devices, load_tap)
+
+
+def wristband_gaps(
+    views: DeviceViews, card: bytes, read_entry: ReadEntry, seen: Iterable[bytes] = ()
+) -> list[HistoryGap]:
+    """Return a wristband's open gaps, oldest first. `seen` are further records that it had, as read from the chip."""
+    return find_gaps(views.cards, card, wristband_source(views, read_entry).witnesses(card, seen))
+
+
+def all_gaps(views: DeviceViews, read_entry: ReadEntry) -> list[HistoryGap]:
+    """Return the open gaps of all wristbands, ordered by wristband id."""
+    overview = scan_wristbands(views.tables, views.trust, {})
+    cards = sorted({*overview.plain_with_gaps, *overview.others, *views.cards.sightings.cards()})
+    return [gap for card in cards for gap in wristband_gaps(views, card, read_entry)]

@@ -1,0 +1,54 @@
+"""Managers' adjustments in the reports of nights (docs/spec/adjustments.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.division import Night
+from mesh.payments.views.night.holdings import LogExtents
+from mesh.payments.views.night.registers import LogTotals
+from mesh.payments.views.night.report import AdjustedTotals
+from mesh.payments.views.sales.running_totals import Totals
+
+
+class NightAdjustment(NamedTuple):
+    night: int
+    log_id: bytes
+    seq: int
+    entry_id: bytes
+    """A 16-byte prefix."""
+    body: ManagerAdjustment
+
+
+def night_adjustments(views: DeviceViews, nights: Sequence[Night]) -> list[NightAdjustment]:
+    """Return the adjustments in effect, by night and position. One of a night that has not begun is in the last."""
+    log_ids = views.cards.log_ids()
+    return sorted(
+        NightAdjustment(min(body.night, nights[-1].number), log_ids[log], seq, entry_id, body)
+        for body, entry_id, log, seq in views.cards.adjustments()
+    )
+
+
+def adjusted_takings(logs: LogExtents, adjustments: Iterable[NightAdjustment]) -> Iterator[LogTotals]:
+    """Yield what each adjustment adds to a register's night. The organiser's have the serial 0."""
+    for night, log_id, seq, _, body in adjustments:
+        totals = Totals(body.sales_minor, body.top_ups_minor)
+        settled, unsettled = (totals, Totals()) if seq <= logs.settled_seq(log_id) else (Totals(), totals)
+        yield LogTotals(body.serial or 0, night, settled, unsettled, Totals())
+
+
+def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None) -> AdjustedTotals:
+    bodies, in_scope = (
+        [one.body for one in adjustments],
+        [one.body for one in adjustments if night in {None, one.night}],
+    )
+    return AdjustedTotals(
+        sales_minor=sum(body.sales_minor for body in in_scope),
+        top_ups_minor=sum(body.top_ups_minor for body in in_scope),
+        paid_by_hand_minor=-sum(body.wristband_minor for body in bodies if body.reason is Reason.PAID_BY_HAND),
+        expired_minor=-sum(body.wristband_minor for body in bodies if body.reason is Reason.EXPIRY),
+        traders_minor=sum(body.trader_minor for body in bodies),
+    )

@@ -1,0 +1,66 @@
+"""The night report's section on urgent updates that have not reached every bar (docs/spec/updates.md)."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.monitoring.urgent_updates import UpdateType
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.report import PendingUpdate, Presence, Problem, Severity, ZoneBacklog
+from mesh.payments.views.night.undelivered import find_undelivered, locate_devices
+from mesh.payments.views.wristbands.number import wristband_number
+
+_NOUNS: Final[Mapping[str, str]] = {
+    UpdateType.BLOCK: "wristband block",
+    UpdateType.REVOCATION: "revocation",
+    UpdateType.FORK: "device fork alert",
+    UpdateType.DECISION: "case decision",
+    UpdateType.REISSUE: "wristband replacement",
+    UpdateType.TICKET: "duplicate ticket alert",
+}
+
+
+def backlogs_section(
+    holdings: Holdings, presence: Mapping[int, Presence]
+) -> tuple[tuple[ZoneBacklog, ...], list[Problem]]:
+    """Return the backlog of each zone, and a problem for each zone that lacks an update."""
+    observed = {serial: device.zone for serial, device in presence.items() if device.zone}
+    backlogs = _find_backlogs(holdings.views, observed, holdings.certificate.serial)
+    return backlogs, [problem for backlog in backlogs if (problem := _problem(backlog)) is not None]
+
+
+def _find_backlogs(views: DeviceViews, observed: Mapping[int, str], observer: int) -> tuple[ZoneBacklog, ...]:
+    zones = locate_devices(views, observed)
+    bars: defaultdict[str | None, set[str]] = defaultdict(set)
+    updates: defaultdict[str | None, list[PendingUpdate]] = defaultdict(list)
+    for item in find_undelivered(views, views.urgent_updates.all(), zones, {observer}):
+        for bar in item.bars:
+            bars[zones.get(bar.serial)].add(bar.name)
+        wristband = None if item.update.card is None else wristband_number(item.update.card)
+        for zone in {*item.zones, *(zones.get(bar.serial) for bar in item.bars)}:
+            updates[zone].append(PendingUpdate(item.update.type.value, wristband, zone in item.zones))
+    ordered = sorted(updates, key=lambda zone: (zone is None, zone))
+    return tuple(ZoneBacklog(zone, tuple(sorted(bars[zone])), tuple(updates[zone])) for zone in ordered)
+
+
+def _problem(backlog: ZoneBacklog) -> Problem | None:
+    """A single bar that lags behind its zone is silent, and has its own problem."""
+    updates = [update for update in backlog.updates if update.is_whole_zone]
+    if backlog.zone is None or not updates:
+        return None
+    text = f"Zone {backlog.zone} has not confirmed receiving {describe_updates(updates)}."
+    if any(update.wristband is not None for update in updates):
+        text += " A blocked wristband may still pay there."
+    remedy = f"Check the network or uplink of {backlog.zone}. If it has neither, send a courier there and back."
+    occurrence = " ".join(sorted(update.wristband or update.type for update in updates))
+    return Problem("undelivered", Severity.WARNING, backlog.zone, text, remedy, occurrence=occurrence)
+
+
+def describe_updates(updates: Iterable[PendingUpdate]) -> str:
+    """Count updates by type, as in "2 wristband blocks and 1 revocation"."""
+    counts = Counter(_NOUNS.get(update.type, update.type) for update in updates)
+    *others, last = (f"{count:,} {noun}{'' if count == 1 else 's'}" for noun, count in counts.items())
+    return f"{', '.join(others)} and {last}" if others else last

@@ -1,0 +1,136 @@
+"""The cash drawers of a night, and their problems (docs/spec/sales.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from mesh.core.kinds import Lane
+from mesh.payments.views.night.adjustments import NightAdjustment
+from mesh.payments.views.night.division import Night
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.registers import MoneyLog
+from mesh.payments.views.night.report import Drawer, Problem, Severity
+from mesh.payments.views.night.scope import NightIndex
+from mesh.payments.views.night.wording import Wording
+
+LISTED_MAX: Final = 5
+"""The most drawers that get a problem of their own, for each kind of problem. The others share one."""
+
+_RECOUNT: Final = "Recount the cash, and compare the Z report's payouts and cash out with the cashier's notes."
+_COUNT: Final = "Count the cash, and enter the amount at that register (type 'count AMOUNT')."
+
+
+class DrawerShift(NamedTuple):
+    """A drawer, and the nights of its float and cash movements; if there are none, the night of its count."""
+
+    drawer: Drawer
+    nights: AbstractSet[int]
+
+
+def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightIndex) -> Iterator[DrawerShift]:
+    """Yield each counted shift of a register, and then the open one if it has a float or has moved cash.
+
+    While entries may be missing, a count is compared with the amount that the register itself expected.
+    """
+    name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
+    expected_minor, used_in, is_whole = 0, set[int](), True
+    for log in logs:
+        is_whole = is_whole and _has_earlier_logs(holdings, log)
+        for _, last_seq, totals, _, cash_count in log.runs:
+            # An archive of 73e99c44 has a revoked device's untrusted logs in no night, and their drawers in every one.
+            nights = {index.night_of(log.log_id, last_seq)} if log.log_id in index else {1, index.newest}
+            if totals and totals.cash_postings:
+                expected_minor += totals.cash_minor
+                used_in |= nights
+            if cash_count is None:
+                continue
+            found_minor, z, signed_expected_minor = cash_count
+            if z:
+                if not is_whole or last_seq > holdings.held_seq(log.log_id):
+                    expected_minor = signed_expected_minor
+                drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
+                yield DrawerShift(drawer, used_in or nights)
+            expected_minor, used_in = found_minor, set() if z else used_in | nights
+    if used_in:
+        yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)
+
+
+def adjust_drawers(
+    shifts: Sequence[DrawerShift], adjustments: Iterable[NightAdjustment], nights: Sequence[Night]
+) -> list[DrawerShift]:
+    """Add adjusted top-ups to the open shifts, as cash. A register that closed the night itself keeps its counts."""
+    adjusted = list(shifts)
+    open_at = {one.drawer.serial: at for at, one in enumerate(shifts) if one.drawer.z is None}
+    for night, *_, body in adjustments:
+        part = nights[night - 1].part_of(body.serial) if body.serial and body.top_ups_minor else None
+        if part is None or (part.close is not None and not part.close.by_manager):
+            continue
+        if (at := open_at.setdefault(serial := str(body.serial), len(adjusted))) == len(adjusted):
+            counts = [one.drawer.counted_minor or 0 for one in shifts if one.drawer.serial == serial]
+            adjusted.append(DrawerShift(Drawer(part.device.name, serial, [0, *counts][-1], None, None, None), set()))
+        drawer, used_in = adjusted[at]
+        expected_minor = drawer.expected_minor + body.top_ups_minor
+        adjusted[at] = DrawerShift(replace(drawer, expected_minor=expected_minor), used_in | {night})
+    return adjusted
+
+
+def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:
+    """Return True if the money logs that the genesis lists are stored in full. An unknown log may be one."""
+    return all(
+        holdings.held_seq(head.log_id) >= head.seq
+        or (head.log_id in holdings.geneses and holdings.geneses[head.log_id].lane is not Lane.MONEY)
+        for head in log.genesis.known_heads
+    )
+
+
+def drawers_of_night(shifts: Iterable[DrawerShift], night: int) -> list[Drawer]:
+    """Select the shifts that were in use during a night, and the earlier ones that are still not counted."""
+    return [drawer for drawer, nights in shifts if min(nights) <= night and (drawer.z is None or night <= max(nights))]
+
+
+def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: Wording) -> Iterator[Problem]:
+    """Yield the differences, and the uncounted drawers of the devices whose serials are in `closed`."""
+    differences = [
+        Problem(
+            "drawer_difference",
+            Severity.WARNING,
+            drawer.device,
+            f"The cash drawer at {drawer.device} is {wording.money(abs(amount))} {'short' if amount < 0 else 'over'} "
+            f"(Z {drawer.z}).",
+            _RECOUNT,
+            amount,
+            str(drawer.z),
+            drawer.serial,
+        )
+        for drawer in drawers
+        if (amount := drawer.difference_minor)
+    ]
+    uncounted = [
+        Problem(
+            "drawer_not_counted",
+            Severity.WARNING,
+            drawer.device,
+            f"{drawer.device} has closed, but its cash drawer has not been counted. Expected: "
+            f"{wording.money(drawer.expected_minor)}.",
+            _COUNT,
+            drawer.expected_minor,
+            serial=drawer.serial,
+        )
+        for drawer in drawers
+        if drawer.z is None and drawer.serial in closed
+    ]
+    yield from _largest(differences, "are short or over", wording)
+    yield from _largest(uncounted, "at closed bars have not been counted", wording)
+
+
+def _largest(problems: Sequence[Problem], predicate: str, wording: Wording) -> Iterator[Problem]:
+    ordered = sorted(problems, key=lambda problem: -abs(problem.amount_minor or 0))
+    listed = LISTED_MAX if len(ordered) > LISTED_MAX + 1 else len(ordered)
+    yield from ordered[:listed]
+    if rest := ordered[listed:]:
+        subject, amount = f"{len(rest)} more drawers", sum(problem.amount_minor or 0 for problem in rest)
+        text = f"{subject} {predicate}, {wording.money(amount)} in total. See the list of cash drawers."
+        yield Problem(rest[0].code, Severity.WARNING, subject, text, rest[0].remedy, amount)

@@ -1,0 +1,179 @@
+"""The event's losses and suspense items, each with its reason, and the problems that summarise them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.remedies import at_office
+from mesh.payments.views.night.report import Case, Loss, Problem, Severity
+from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.night.wristbands import AttributedLoss, TapReader
+from mesh.payments.views.register.voucher_number import group_digits
+from mesh.payments.views.unfinished_top_ups import listed_top_ups, unfinished_top_ups
+from mesh.payments.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.statement import wristband_statement
+from mesh.remedies import CorrectAmount, ListAdjustments, ListCases, SettleMissingTaps, ShowCase, advise
+
+ITEMS_PER_REASON_MAX: Final = 50
+"""The smaller items beyond this number are listed as one, so that the sums stay exact."""
+
+_DECIDE: Final = advise("A manager must resolve the case. To find it, ", at_office(ListCases()))
+_REMEDIES: Final[Mapping[LossReason, str]] = {
+    LossReason.DOUBLE_SPEND: _DECIDE,
+    LossReason.REPLACED_WRISTBAND: "The bar is still paid. Readers decline the old wristband once they have synced.",
+    LossReason.REISSUED_TWICE: _DECIDE,
+    LossReason.PAID_OUT: "The bar is still paid. Readers decline the wristband once they have synced.",
+    LossReason.PAID_OUT_TWICE: "Cancel one of the payouts at the office, unless the bank has made both.",
+    LossReason.INVALID_CREDIT: "Compare the till's drawer with its top-ups in the settlement report.",
+    LossReason.ADJUSTED: advise(
+        "If the balance has expired, repeat the expiry. Otherwise cancel the adjustment if it was too large, or "
+        "repeats a bank payout. To find it, ",
+        at_office(ListAdjustments()),
+    ),
+    LossReason.UNEXPLAINED: "Look for an interrupted top-up of that wristband, and check that till's drawer.",
+    LossReason.MISSING_ENTRIES: "Connect the tills that have not synced, or send a courier. This then clears.",
+    LossReason.REVOKED_DEVICE: "No guest is charged. If these taps are genuine, move the device's cutoff.",
+    LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and run 'tapmesh log verify'.",
+    LossReason.UNFINISHED_TAP: "Start that reader and tap the wristband again. Until then, nothing is posted.",
+    LossReason.DUPLICATE_CREDIT: "The bar is still paid. Readers decline the duplicate once they have synced.",
+    LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",
+}
+_SETTLE_WHEN: Final[Mapping[LossReason, str]] = {
+    LossReason.MISSING_ENTRIES: " If a till is lost, write it off, or ",
+    LossReason.REVOKED_DEVICE: " Otherwise, ",
+    LossReason.UNTRUSTED_LOG: " Then, ",
+}
+"""How the remedy of each reason for suspense continues in an event with adjustments."""
+_HEADINGS: Final[Mapping[str, str]] = {
+    LossAccount.LOSS: "is lost",
+    LossAccount.SUSPENSE: "is in suspense",
+    LossAccount.UNPOSTED: "may be lost",
+}
+
+
+def list_losses(holdings: Holdings, of_wristbands: Iterable[AttributedLoss]) -> list[Loss]:
+    """Return every item of the event so far, largest first."""
+    items = [
+        _item(loss.account, loss.reason, loss.amount_minor, card, [device.name for device in devices])
+        for card, loss, devices in of_wristbands
+    ]
+    items += [*_unfinished_taps(holdings), *_reused_vouchers(holdings)]
+    return sorted(items, key=lambda loss: (-abs(loss.amount_minor), loss.text))
+
+
+def _item(account: LossAccount, reason: LossReason, amount_minor: int, card: bytes, names: Iterable[str]) -> Loss:
+    wristband, device = wristband_number(card) if card else None, " and ".join(sorted(set(names))) or None
+    place = " at ".join(filter(None, (wristband and f"Wristband {wristband}", device)))
+    return Loss(account.value, reason.value, f"{place}: {REASON_TEXTS[reason]}.", amount_minor, wristband, device)
+
+
+def _unfinished_taps(holdings: Holdings) -> Iterator[Loss]:
+    top_ups = listed_top_ups(holdings.views)  # These are money paid in, and have problems of their own.
+    for stopped in holdings.views.ends.ended(holdings.views.trust.counts):
+        for tap in (one for one in stopped.unfinished if one.tap_id not in top_ups):
+            yield _item(
+                LossAccount.UNPOSTED, LossReason.UNFINISHED_TAP, tap.amount_minor, tap.card, [stopped.device.name]
+            )
+
+
+def _reused_vouchers(holdings: Holdings) -> Iterator[Loss]:
+    """Yield each voucher's payments beyond the largest one."""
+    reason = LossReason.VOUCHER_USED_TWICE
+    for number, uses in holdings.views.vouchers.used_twice().items():
+        device = " and ".join(sorted({holdings.geneses[use.log_id].certificate.name for use in uses}))
+        amounts = [use.amount_minor for use in uses]
+        text = f"Voucher {group_digits(number.decode())} at {device}: {REASON_TEXTS[reason]}."
+        yield Loss(LossAccount.UNPOSTED.value, reason.value, text, sum(amounts) - max(amounts), None, device)
+
+
+def _by_reason(losses: Iterable[Loss]) -> dict[LossReason, list[Loss]]:
+    groups: defaultdict[LossReason, list[Loss]] = defaultdict(list)
+    for loss in losses:
+        groups[LossReason(loss.reason)].append(loss)
+    return groups
+
+
+def shorten_losses(losses: Iterable[Loss]) -> Iterator[Loss]:
+    """Yield the first items of each reason, and one item for the rest."""
+    for reason, group in _by_reason(losses).items():
+        yield from group[:ITEMS_PER_REASON_MAX]
+        if rest := group[ITEMS_PER_REASON_MAX:]:
+            text = f"{len(rest):,} more: {REASON_TEXTS[reason]}."
+            yield Loss(rest[0].account, reason.value, text, _total(rest), None, _only_device(rest))
+
+
+def loss_problems(
+    losses: Iterable[Loss], cases: Sequence[Case], wording: Wording, rules: int, untrusted_top_ups_minor: int = 0
+) -> Iterator[Problem]:
+    """Yield one problem for each reason. Credits, and the losses of resolved cases, need no action."""
+    resolved = {case.wristband for case in cases} - {case.wristband for case in cases if case.resolution is None}
+    undecided = (loss for loss in losses if loss.account != LossAccount.LOSS or loss.wristband not in resolved)
+    for reason, group in _by_reason(undecided).items():
+        if group[0].account == LossAccount.BORNE_BY_VENUE:
+            continue
+        first, device, amount_minor = group[0], _only_device(group), _total(group)
+        if len(group) == 1:
+            subject, detail = first.wristband or device or "", first.text
+        else:
+            subject = device or f"{len(group):,} items"
+            detail = f"{len(group):,} times{f' at {device}' if device else ''}: {REASON_TEXTS[reason]}."
+        text = f"{wording.money(amount_minor)} {_HEADINGS[first.account]}. {detail}"
+        if reason is LossReason.REVOKED_DEVICE and untrusted_top_ups_minor:
+            top_ups, rest = map(wording.money, (untrusted_top_ups_minor, amount_minor + untrusted_top_ups_minor))
+            text = f"{rest} is in suspense, besides {top_ups} in top-ups after a revoked till's cutoff. {detail}"
+        remedy = _REMEDIES[reason]
+        if rules >= RULES_ADJUSTMENTS and reason in _SETTLE_WHEN:
+            remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))
+        yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
+
+
+def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
+    for till, tap, _money in unfinished_top_ups(holdings.views):
+        number, amount = wristband_number(tap.card), wording.money(tap.amount_minor)
+        text = f"A top-up of {amount} for wristband {number} was interrupted at {till.name}, and is not credited."
+        remedy = advise(
+            "Check whether the till kept the money. To accept or reject it, ", at_office(SettleMissingTaps())
+        )
+        yield Problem("unfinished_top_up", Severity.WARNING, number, text, remedy, tap.amount_minor, tap.tap_id.hex())
+
+
+def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:
+    """Yield a problem for each replaced wristband whose charge a manager must make or revise, or that has money."""
+    for card in replaced:
+        if (one := assess_replaced(holdings.views.cards, card)) and one.needs_decision:
+            number, suggested = wristband_number(card), wording.money(one.suggested_minor)
+            text = f"Wristband {number} was replaced, and the guest may have received {suggested} twice."
+            if one.overcharged_minor:
+                excess = wording.money(one.overcharged_minor)
+                text = f"Wristband {number} was replaced, and the guest may have been charged {excess} too much."
+            elif one.charged_minor or not one.suggested_minor:
+                text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
+            remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
+            amount_minor = one.overcharged_minor or one.suggested_minor
+            yield Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
+        elif one and (left_minor := _left_behind_minor(holdings, card)):
+            number, successors = wristband_number(card), " and ".join(map(wristband_number, one.kept))
+            text = f"Wristband {number} was replaced by {successors}, but still has {wording.money(left_minor)}."
+            remedy = advise(f"To move it, type 'reissue {number}' at a till, or ", at_office(CorrectAmount()))
+            yield Problem("left_on_replaced", Severity.WARNING, number, text, remedy, left_minor)
+
+
+def _left_behind_minor(holdings: Holdings, card: bytes) -> int:
+    if holdings.views.cards.account(card).balance_minor <= 0:
+        return 0
+    statement = wristband_statement(TapReader(holdings).source, card)
+    return statement.owed_minor - statement.held_back_minor
+
+
+def _total(losses: Iterable[Loss]) -> int:
+    return sum(loss.amount_minor for loss in losses)
+
+
+def _only_device(losses: Sequence[Loss]) -> str | None:
+    return losses[0].device if len({loss.device for loss in losses}) == 1 else None

@@ -1,0 +1,217 @@
+"""Lower bounds for the money in entries that are not stored here. There are two kinds of evidence.
+
+* A stored tap read a wristband record that no stored tap wrote (:mod:`.views.wristbands.gap_search`). The record
+  names its writer. If the record before it is unknown too, other devices may have made the earlier writes.
+* The ledger has acknowledged more of a log than is stored here, with the sum of its sales.
+
+Both can describe the same taps, so they are not added. A record that only a reissue names is a till's unsigned claim,
+so it is reported apart from these, and holds no night open.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from mesh.core.kinds import Role
+from mesh.payments.entries.end import UnfinishedTap
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.registers import MoneyLog
+from mesh.payments.views.night.scope import NightIndex
+from mesh.payments.views.night.wristbands import TapReader
+from mesh.payments.views.wristbands.gap_search import HistoryGap, find_gaps
+from mesh.payments.views.wristbands.statement import wristband_statement
+from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WristbandSource, WriterProof
+
+
+@dataclass(slots=True)
+class MissingMoney:
+    """The evidence about one device."""
+
+    debits_minor: int = 0
+    credits_minor: int = 0
+    """Both are sums of single writes of this device."""
+    shared_debits_minor: int = 0
+    shared_credits_minor: int = 0
+    """Both are sums of several consecutive writes, of which this device made at least the last."""
+    voided_minor: int = 0
+    """The part of both shared sums that may be sales and their voids."""
+    settled: dict[bytes, int] = field(default_factory=dict)
+    """The sales less voids that the ledger has acknowledged, by log id."""
+    witnesses: list[tuple[bytes, int]] = field(default_factory=list)
+    """The log id and seq of each stored tap that read one of those writes."""
+
+    @property
+    def settled_minor(self) -> int:
+        return sum(self.settled.values())
+
+    @property
+    def spent_minor(self) -> int:
+        return self.debits_minor + self.shared_debits_minor - self.voided_minor
+
+    @property
+    def shown_minor(self) -> int:
+        """All that wristbands show. Voided sales count only if there is nothing else, as their gap is still open."""
+        gross_minor = self.debits_minor + self.credits_minor + self.shared_debits_minor + self.shared_credits_minor
+        return gross_minor - 2 * self.voided_minor or gross_minor
+
+    @property
+    def at_least_minor(self) -> int:
+        return max(self.debits_minor + self.credits_minor, abs(self.settled_minor))
+
+    @property
+    def has_any(self) -> bool:
+        return bool(self.at_least_minor or self.shared_debits_minor or self.shared_credits_minor)
+
+
+def find_missing_money(
+    holdings: Holdings, reader: TapReader, cards: list[bytes], logs: Mapping[bytes, MoneyLog]
+) -> defaultdict[int | None, MissingMoney]:
+    """Return the evidence by device serial; None stands for the authors of unknown logs. `cards` may have gaps."""
+    missing = find_missing_on_wristbands(holdings, reader, cards)
+    for serial, log_id, amount_minor in _settled_elsewhere(holdings, logs):
+        missing[serial].settled[log_id] = amount_minor
+    return missing
+
+
+def find_missing_on_wristbands(
+    holdings: Holdings, reader: TapReader, cards: list[bytes]
+) -> defaultdict[int | None, MissingMoney]:
+    """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
+    missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
+    for gap in _proven_gaps(holdings.views, reader.source, sorted(cards)[: holdings.views.closes.gaps_max]):
+        found, (is_single, debits_minor, credits_minor) = missing[gap.witness.writers[0].serial], _amounts(gap)
+        if (tap := gap.witness.tap) is not None:
+            found.witnesses.append((reader.log_ids[tap.log], tap.seq))
+        if is_single:
+            found.debits_minor += debits_minor
+            found.credits_minor += credits_minor
+        else:
+            found.shared_debits_minor += debits_minor
+            found.shared_credits_minor += credits_minor
+            found.voided_minor += _voided_minor(gap, holdings.views.money_rules())
+    return missing
+
+
+def sum_missing_sales(views: DeviceViews, source: WristbandSource, cards: Iterable[bytes]) -> int:
+    """Return the night report's missing sales at the ledger. `views` needs no money entries."""
+    gaps = (gap for gap in _proven_gaps(views, source, cards) if Role.READER in gap.witness.writers[0].roles)
+    return sum(_amounts(gap)[1] - _voided_minor(gap, views.money_rules()) for gap in gaps)
+
+
+def unposted_changes(source: WristbandSource, cards: Iterable[bytes]) -> dict[bytes, int]:
+    """Return what gaps add to each posted balance, other than zero."""
+    return {card: minor for card in cards if (minor := wristband_statement(source, card).unposted_minor)}
+
+
+def sum_unposted_changes(source: WristbandSource, cards: Iterable[bytes]) -> int:
+    """Return what gaps add to the positive posted balances, as tills and guests see them; negative for spending."""
+    total_minor = 0
+    for card in cards:
+        posted_minor = source.cards.account(card).balance_minor
+        total_minor += max(0, posted_minor + wristband_statement(source, card).unposted_minor) - max(0, posted_minor)
+    return total_minor
+
+
+def _voided_minor(gap: HistoryGap, rules: int) -> int:
+    """Only a till can top up, so the credits of another device's gap count as voids if its sales cover them."""
+    _, debits_minor, credits_minor = _amounts(gap)
+    is_void = Role.TILL not in gap.witness.writers[0].roles and credits_minor <= debits_minor
+    return credits_minor if is_void and rules >= RULES_ADJUSTMENTS else 0
+
+
+def _proven_gaps(views: DeviceViews, source: WristbandSource, cards: Iterable[bytes]) -> Iterator[HistoryGap]:
+    """Yield the gaps with a known writer, except for unfinished taps, which have no entry."""
+    unfinished = _unfinished_amounts(views)
+    for card in cards:
+        for gap in filter(_lacks_entries, find_gaps(source.cards, card, _proven_records(source, card))):
+            is_single, debits_minor, credits_minor = _amounts(gap)
+            if not is_single or (gap.witness.writers[0].serial, card, debits_minor + credits_minor) not in unfinished:
+                yield gap
+
+
+def find_missing_before_reissues(holdings: Holdings, reader: TapReader, cards: list[bytes]) -> Counter[int]:
+    """Return the amounts that only the reissues of these wristbands show, by the serial of the last writer."""
+    amounts, unfinished = Counter[int](), _unfinished_amounts(holdings.views)
+    for card in cards:
+        gaps = find_gaps(reader.source.cards, card, reader.source.witnesses(card))
+        # The gap that ends at a record which a tap read may include any earlier write.
+        read = (gap for gap in gaps if gap.witness.proof is not WriterProof.REISSUE and not gap.is_untrusted)
+        read_seq = max((gap.record.seq for gap in read), default=0)
+        for gap in filter(_lacks_entries, gaps):
+            if gap.record.seq > read_seq and len(gap.witness.writers) == 1:
+                (writer,), (is_single, debits_minor, credits_minor) = gap.witness.writers, _amounts(gap)
+                if not is_single or (writer.serial, card, debits_minor + credits_minor) not in unfinished:
+                    amounts[writer.serial] += debits_minor + credits_minor
+    return amounts
+
+
+def unposted_amounts(
+    views: DeviceViews, missing: Mapping[int | None, MissingMoney], before_reissues: Counter[int]
+) -> Counter[int]:
+    """Return all that wristbands show and an adjustment can post, by the serial of the last writer."""
+    amounts = before_reissues.copy()
+    for serial, one in missing.items():
+        if serial is not None:
+            amounts[serial] += one.shown_minor
+    return +amounts if views.money_rules() >= RULES_ADJUSTMENTS else Counter()
+
+
+def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightIndex) -> dict[int, int]:
+    """Return the newest night in which evidence of a device's missing entries turned up, by serial."""
+    return {
+        serial: max((index.night_of(*witness) for witness in found.witnesses), default=1)
+        for serial, found in missing.items()
+        if serial is not None and found.has_any
+    }
+
+
+def _unfinished_amounts(views: DeviceViews) -> set[tuple[int, bytes, int]]:
+    """Return the device serial, wristband and amount of each unfinished tap."""
+    return {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(views)}
+
+
+def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:
+    """Yield the taps that devices reported as unfinished. An archive of 73e99c44 disregards those before a restart."""
+    if views.closes.is_inferred:
+        stopped = views.ends.ended(views.trust.counts)
+        return ((reader.device.serial, tap) for reader in stopped for tap in reader.unfinished)
+    serials = (device.serial for device in views.devices.all())
+    return (
+        (serial, tap) for serial in serials for end in views.closes.shutdowns(serial) for tap in end.body.unfinished
+    )
+
+
+def _proven_records(source: WristbandSource, card: bytes) -> list[WitnessedRecord]:
+    """Return the records with a known writer. A small chip has no signature, so its reader has to be believed."""
+    return [one for one in source.witnesses(card) if one.proof >= WriterProof.MAC and len(one.writers) == 1]
+
+
+def _lacks_entries(gap: HistoryGap) -> bool:
+    return not (gap.is_untrusted or gap.is_aborted)
+
+
+def _amounts(gap: HistoryGap) -> tuple[bool, int, int]:
+    """Return whether the gap is one write, and lower bounds for its debits and credits that are not posted."""
+    amounts = gap.amounts
+    if amounts.spent_minor is not None and amounts.credited_minor is not None and not gap.posted_minor:
+        return gap.writes == 1, amounts.spent_minor, amounts.credited_minor
+    if gap.writes == 1 or not gap.is_change_exact:
+        return False, 0, 0
+    change_minor = gap.change_minor - gap.posted_minor  # Only the net amount is known.
+    return False, max(0, -change_minor), max(0, change_minor)
+
+
+def _settled_elsewhere(holdings: Holdings, logs: Mapping[bytes, MoneyLog]) -> Iterator[tuple[int | None, bytes, int]]:
+    """Yield the author, the log and the sales less voids of the entries that only the ledger has."""
+    receipts, trust = holdings.views.receipts, holdings.views.trust
+    for log_id in receipts.acknowledged_logs():
+        if holdings.settled_seq(log_id) <= max(0, holdings.held_seq(log_id)):
+            continue
+        head, serial = receipts.settled_head(log_id), trust.author(log_id)
+        if head is not None and head.sum_minor is not None and (serial is None or trust.contested_from(log_id) is None):
+            stored_minor = sum(part.settled.control_minor for part in logs[log_id].nights) if log_id in logs else 0
+            yield serial, log_id, head.sum_minor - stored_minor

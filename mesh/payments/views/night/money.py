@@ -1,0 +1,285 @@
+"""Every amount in the night report (docs/spec/sales.md).
+
+Sales and top-ups are those of the whole event or of one night. Drawers are always those of one night. Balances and
+losses depend on a wristband's whole history, so they are always those of the event.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from mesh.core.kinds import SELLING, Role
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.views.night.adjustments import adjusted_takings, night_adjustments, sum_adjustments
+from mesh.payments.views.night.division import Night
+from mesh.payments.views.night.drawers import adjust_drawers, drawer_problems, drawer_shifts, drawers_of_night
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.losses import (
+    charge_problems,
+    list_losses,
+    loss_problems,
+    shorten_losses,
+    top_up_problems,
+)
+from mesh.payments.views.night.missing_money import (
+    MissingMoney,
+    doubted_devices,
+    find_missing_before_reissues,
+    find_missing_money,
+    sum_unposted_changes,
+    unposted_amounts,
+)
+from mesh.payments.views.night.registers import LogTotals, read_registers
+from mesh.payments.views.night.remedies import LOAD_REVOKED, at_office
+from mesh.payments.views.night.report import (
+    AdjustedTotals,
+    Case,
+    DeviceMoney,
+    Drawer,
+    EventTotals,
+    Loss,
+    MoneyPlaces,
+    NightFigures,
+    Problem,
+    Severity,
+)
+from mesh.payments.views.night.scope import NightIndex
+from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
+from mesh.payments.views.sales.running_totals import Totals, add_up
+from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
+from mesh.payments.views.wristbands.risk import assess_event
+from mesh.remedies import SettleMissingTaps, advise
+
+
+@dataclass(frozen=True, slots=True)
+class MoneySection:
+    devices: Mapping[int, DeviceMoney]
+    """By serial, for every selling device."""
+    places: MoneyPlaces
+    totals: EventTotals
+    drawers: tuple[Drawer, ...]
+    losses: tuple[Loss, ...]
+    problems: tuple[Problem, ...]
+    doubted: Mapping[int, int]
+    """The newest night in which evidence of a device's missing entries turned up, by serial."""
+    nights: tuple[NightFigures, ...]
+    adjusted: AdjustedTotals
+
+
+@dataclass(frozen=True, slots=True)
+class _Amounts:
+    """The additive amounts of the event or of one night."""
+
+    stored: Sequence[LogTotals]
+    missing: Mapping[int | None, MissingMoney]
+    unsettled_missing_minor: int
+
+
+class EventMoney:
+    """Reads every wristband and register once, for the sections of any night. All money must have been folded."""
+
+    def __init__(self, holdings: Holdings, nights: Sequence[Night], cases: Sequence[Case], wording: Wording) -> None:
+        self._holdings, self._nights, self._cases, self._wording = holdings, nights, cases, wording
+        reader, index = TapReader(holdings), NightIndex(nights)
+        self._index, self.wristbands = index, examine_wristbands(holdings, reader)
+        self.unposted = self.wristbands.unposted
+        registers = read_registers(holdings, self.unposted, index)
+        logs = {log.log_id: log for of_register in registers.values() for log in of_register}
+        missing = find_missing_money(holdings, reader, self.wristbands.with_gaps, logs)
+        self._before_reissues = find_missing_before_reissues(holdings, reader, self.wristbands.replaced)
+        stored = [part for log in logs.values() for part in log.nights]
+        self._adjustments = night_adjustments(holdings.views, nights)
+        stored += adjusted_takings(holdings, self._adjustments)
+        self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
+        shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
+        self._shifts = adjust_drawers(shifts, self._adjustments, nights)
+        self._losses = list_losses(holdings, self.wristbands.losses)
+        self._other_unposted_minor = self._untrusted_top_ups_minor = 0
+        if holdings.views.money_rules() >= RULES_ADJUSTMENTS:
+            sales_minor = sum(found.spent_minor for found in _of_readers(holdings, missing))
+            self._other_unposted_minor = sum_unposted_changes(reader.source, self.wristbands.uncertain()) + sales_minor
+            self._untrusted_top_ups_minor = self.wristbands.untrusted_top_ups_minor
+
+    def section(self, number: int, *, night_only: bool = False) -> MoneySection:
+        """Return the amounts for a night. With `night_only`, the sales and top-ups of other nights are left out."""
+        holdings, wording, wristbands, event = self._holdings, self._wording, self.wristbands, self._amounts
+        amounts = _restrict(event, self._index, number) if night_only else event
+        drawers = drawers_of_night(self._shifts, number)
+        closed = {  # A close can arrive before the count that preceded it.
+            str(part.device.serial)
+            for part in self._nights[number - 1].devices
+            if part.close is not None
+            and (part.write_off or all(holdings.held_seq(log) >= seq for log, seq in part.known.items()))
+        }
+        places = _places(holdings, amounts, wristbands.balance_minor)
+        doubted = doubted_devices(event.missing, self._index)
+        unposted, rules = dict(self._unposted_problems(doubted)), holdings.views.money_rules()
+        other_nights_minor = event.unsettled_missing_minor - amounts.unsettled_missing_minor
+        return MoneySection(
+            devices=_money_by_device(holdings, amounts),
+            places=places,
+            totals=replace(
+                _totals(_sum_stored(amounts.stored), places, self._losses, self._cases),
+                bank_payouts_minor=wristbands.bank_payouts_minor,
+                donations_minor=wristbands.donations_minor,
+                other_unposted_minor=self._other_unposted_minor - other_nights_minor * (rules >= RULES_ADJUSTMENTS),
+                untrusted_top_ups_minor=self._untrusted_top_ups_minor,
+            ),
+            drawers=tuple(drawers),
+            losses=tuple(shorten_losses(self._losses)),
+            problems=(
+                *drawer_problems(drawers, closed, wording),
+                *loss_problems(self._losses, self._cases, wording, rules, self._untrusted_top_ups_minor),
+                *charge_problems(holdings, wristbands.replaced, wording),
+                *top_up_problems(holdings, wording),
+                *unposted.values(),
+                *_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording),
+            ),
+            doubted=doubted,
+            nights=tuple(_night_figures(night, event.stored) for night in self._nights),
+            adjusted=sum_adjustments(self._adjustments, number if night_only else None),
+        )
+
+    def _unposted_problems(self, doubted: Mapping[int, int]) -> Iterator[tuple[int, Problem]]:
+        """Yield the serial and the problem of each device with missing taps that nobody waits for."""
+        views = self._holdings.views
+        amounts = unposted_amounts(views, self._amounts.missing, self._before_reissues)
+        written_off = {
+            part.device.serial
+            for night in self._nights
+            for part in night.devices
+            if part.write_off and night.number >= min(part.current_night, doubted.get(part.device.serial, 0))
+        }
+        for device in views.devices.all():
+            if (amount := amounts[device.serial]) and (
+                device.serial in written_off or device.serial in views.trust.revocations
+            ):
+                text = f"Wristbands show at least {self._wording.money(amount)} in unposted taps of {device.name}."
+                remedy = advise("If its entries are lost, ", at_office(SettleMissingTaps()))
+                problem = Problem("unposted_taps", Severity.WARNING, device.name, text, remedy, amount)
+                yield device.serial, replace(problem, serial=str(device.serial))
+
+
+def _restrict(amounts: _Amounts, index: NightIndex, number: int) -> _Amounts:
+    """Keep one night's amounts. Wristband records and unknown logs name no night, so they count in the newest."""
+
+    def in_night(found: MissingMoney) -> MissingMoney:
+        settled = {
+            log_id: amount_minor
+            for log_id, amount_minor in found.settled.items()
+            if index.night_of(log_id, ENTRY_SEQ_MAX) == number
+        }
+        return replace(found if number == index.newest else MissingMoney(), settled=settled)
+
+    return _Amounts(
+        [part for part in amounts.stored if part.night == number],
+        {serial: in_night(found) for serial, found in amounts.missing.items()},
+        amounts.unsettled_missing_minor if number == index.newest else 0,
+    )
+
+
+def _sum_stored(parts: Iterable[LogTotals]) -> Totals:
+    return add_up(totals for part in parts for totals in (part.settled, part.unsettled))
+
+
+def _night_figures(night: Night, stored: Iterable[LogTotals]) -> NightFigures:
+    totals = _sum_stored(part for part in stored if part.night == night.number)
+    return NightFigures(night.number, night.is_corrections, totals.sales_minor, totals.top_ups_minor)
+
+
+def _money_by_device(holdings: Holdings, amounts: _Amounts) -> dict[int, DeviceMoney]:
+    by_serial: defaultdict[int, list[LogTotals]] = defaultdict(list)
+    for part in amounts.stored:
+        by_serial[part.serial].append(part)
+    return {
+        device.serial: _device_money(by_serial[device.serial], amounts.missing.get(device.serial, MissingMoney()))
+        for device in holdings.views.devices.all()
+        if device.roles & SELLING
+    }
+
+
+def _device_money(parts: Sequence[LogTotals], missing: MissingMoney) -> DeviceMoney:
+    stored = _sum_stored(parts)
+    return DeviceMoney(
+        held_minor=stored.recorded_minor,
+        unsettled_minor=sum(part.unsettled.recorded_minor for part in parts),
+        missing_minor=missing.at_least_minor,
+        sales_minor=stored.sales_minor,
+        top_ups_minor=stored.top_ups_minor,
+    )
+
+
+def _places(holdings: Holdings, amounts: _Amounts, on_wristbands_minor: int) -> MoneyPlaces:
+    """Only a gateway knows what it has. Elsewhere, those sales count as being at bars or on phones."""
+    parts = amounts.stored
+    settled, unsettled = add_up(part.settled for part in parts), add_up(part.unsettled for part in parts)
+    if Role.GATEWAY in holdings.certificate.roles:
+        on_phones_minor, at_gateway_minor = 0, unsettled.sales_minor
+    else:
+        on_phones_minor, at_gateway_minor = sum(part.carried.sales_minor for part in parts), 0
+    at_bars_minor = unsettled.sales_minor - on_phones_minor - at_gateway_minor
+    return MoneyPlaces(
+        on_wristbands_minor=on_wristbands_minor,
+        at_bars_minor=at_bars_minor + amounts.unsettled_missing_minor,
+        on_phones_minor=on_phones_minor,
+        at_gateway_minor=at_gateway_minor,
+        in_ledger_minor=settled.sales_minor + sum(found.settled_minor for found in amounts.missing.values()),
+        top_ups_minor=settled.top_ups_minor + unsettled.top_ups_minor,
+        unsettled_top_ups_minor=unsettled.top_ups_minor,
+    )
+
+
+def _totals(stored: Totals, places: MoneyPlaces, losses: Sequence[Loss], cases: Iterable[Case]) -> EventTotals:
+    sales_minor = places.at_bars_minor + places.on_phones_minor + places.at_gateway_minor + places.in_ledger_minor
+    balances_minor = Counter[str]()
+    for loss in losses:
+        balances_minor[loss.account] += loss.amount_minor
+    credited_minor = sum(loss.amount_minor for loss in losses if loss.reason in TOP_UP_REASONS)
+    return EventTotals(
+        *assess_event((case.at_risk_minor for case in cases), balances_minor, credited_minor),
+        credited_top_ups_minor=credited_minor,
+        suspense_minor=balances_minor[LossAccount.SUSPENSE],
+        other_sales_minor=stored.other_sales_minor,
+        missing_sales_minor=sales_minor - stored.sales_minor,
+    )
+
+
+def _of_readers(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) -> list[MissingMoney]:
+    readers = {device.serial for device in holdings.views.devices.all() if Role.READER in device.roles}
+    return [found for serial, found in missing.items() if serial in readers]
+
+
+def _unsettled_missing_sales(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) -> int:
+    """Return the spending that wristbands show, less any that the ledger may have. A till's debits are payouts."""
+    spent_minor = sum(max(0, found.spent_minor - found.settled_minor) for found in _of_readers(holdings, missing))
+    return max(0, spent_minor - missing.get(None, MissingMoney()).settled_minor)
+
+
+def _unattributed_problems(
+    holdings: Holdings,
+    missing: Mapping[int | None, MissingMoney],
+    before_reissues: Counter[int],
+    given_up: Container[int],
+    wording: Wording,
+) -> Iterator[Problem]:
+    """Yield one problem for the taps that no device's `missing_minor` includes, unless the ledger may have them."""
+    amounts = Counter[str]()
+    for device in (one for one in holdings.views.devices.all() if one.serial not in given_up):
+        amounts[device.name] += before_reissues[device.serial]
+        if (found := missing.get(device.serial)) is not None and not found.settled_minor:
+            amounts[device.name] += found.shown_minor - found.debits_minor - found.credits_minor
+    if names := [name for name, amount in amounts.most_common() if amount]:
+        subject = names[0] if len(names) == 1 else f"{names[0]} and {len(names) - 1} more"
+        text = (
+            f"Wristbands show at least {wording.money(amounts.total())} in taps that have not synced. "
+            f"They were last tapped at {subject}."
+        )
+        remedy = "Connect the bars that have not synced, or send a courier. This then clears."
+        revoked = holdings.views.trust.revocations
+        if any(device.name in names and device.serial in revoked for device in holdings.views.devices.all()):
+            remedy += f" A revoked bar cannot sync. If you have it, {LOAD_REVOKED}."
+        yield Problem("missing_taps", Severity.WARNING, subject, text, remedy, amounts.total())

@@ -1,0 +1,242 @@
+"""The night report's section on devices, links and couriers: what is running, and what reaches what."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from itertools import permutations
+from typing import Any, Final, TypeAlias
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Role
+from mesh.core.zone import plain_zone
+from mesh.limits import CARRYING_PHONES_MAX
+from mesh.payments.entries.heartbeat import ContactType
+from mesh.payments.entries.latency_body import Distribution
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.liveness import DeviceLiveness, Liveness
+from mesh.payments.views.night.power_cuts import find_dark_devices
+from mesh.payments.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
+from mesh.payments.views.night.undelivered import listed_zones
+
+LiveStatus: TypeAlias = Mapping[str, Any]
+"""The status document of a running program (docs/spec/status.md)."""
+CLOCK_SKEW_MS_MAX: Final = 5 * 60_000
+_VISIT_MS: Final = 60_000
+"""A peer's report from this soon after a phone's visit probably came with that phone, which is the real contact."""
+
+
+@dataclass(frozen=True, slots=True)
+class PresenceSection:
+    devices: Mapping[int, Presence]
+    """Every known device, by serial."""
+    gateways: tuple[Gateway, ...]
+    links: tuple[Link, ...]
+    couriers: tuple[Courier, ...]
+    latency: TapLatency | None
+    newest_ms: int | None
+    """The last time that another device was heard."""
+    wrong_clocks: tuple[str, ...]
+    """The names of the devices whose clocks disagree with the others."""
+    in_use: tuple[DeviceCertificate, ...]
+    """The devices that are not revoked, and not switched off for good."""
+    clock_offsets_ms: Mapping[int, int]
+    """How far each device's clock is ahead of the observer's, by serial."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class _Visit:
+    time_ms: int
+    phone: bytes
+    serial: int
+
+
+def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -> PresenceSection:
+    views, own = holdings.views, holdings.certificate.serial
+    stamps = [(holdings.geneses[log_id].certificate.serial, ms) for log_id, ms in holdings.last_ms.items()]
+    linked = None if live is None else {int(peer["serial"]) for peer in live["peers"]}
+    contacts = () if live is None else live.get("settlement", {}).get("contacts", ())
+    liveness = Liveness(views, own, now_ms, linked, stamps, [(int(one["serial"]), one["unix_ms"]) for one in contacts])
+    visits = sorted(_phone_visits(views, liveness))
+    zones, last_visits = listed_zones(views) | _zones(liveness, live), {visit.serial: visit for visit in visits}
+    if Role.MANAGER in holdings.certificate.roles:
+        zones.pop(own, None)  # An office announces an arbitrary zone, which may be one that couriers serve.
+    evidence = {device.serial: liveness.of(device.serial) for device in (holdings.certificate, *views.devices.all())}
+    devices = {serial: _presence(one, zones.get(serial), last_visits.get(serial)) for serial, one in evidence.items()}
+    awaited = _await_couriers(holdings, devices, evidence, now_ms)
+    dark = find_dark_devices(views, liveness, {serial: plain_zone(zones[serial]) for serial in awaited})
+    devices |= awaited | {serial: replace(devices[serial], is_active=False) for serial in dark}
+    in_use = _devices_in_use(views, devices)
+    heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
+    links = _links(devices, liveness, live, now_ms)
+    return PresenceSection(
+        devices=devices,
+        gateways=tuple(_update_own(gateway, live) for gateway in _gateways(in_use, devices, liveness)),
+        links=links,
+        couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices, links)),
+        latency=_tap_latency(views),
+        newest_ms=max((ms for ms in heard if ms is not None and ms <= now_ms), default=None),
+        wrong_clocks=tuple(
+            device.name
+            for device in in_use
+            if evidence[device.serial].has_wrong_clock
+            or (evidence[device.serial].is_active and abs(liveness.clock_error_ms(device.serial)) > CLOCK_SKEW_MS_MAX)
+        ),
+        in_use=tuple(in_use),
+        clock_offsets_ms={serial: liveness.offset_ms(serial) for serial in devices},
+    )
+
+
+def _devices_in_use(views: DeviceViews, presence: Mapping[int, Presence]) -> list[DeviceCertificate]:
+    sign_offs = (entry.body for entry in views.closes.sign_offs())
+    given_up = {one.serial for one in sign_offs if one.type in {SignOffType.RETIRED, SignOffType.LOST}}
+    gone = {serial for serial, device in presence.items() if serial in given_up and not device.is_active}
+    return [one for one in views.devices.all() if one.serial not in gone and one.serial not in views.trust.revocations]
+
+
+def _presence(evidence: DeviceLiveness, zone: str | None, visit: _Visit | None) -> Presence:
+    reached_by = (
+        None if evidence.last_peer is None else Contact(evidence.last_peer[0].name, False, evidence.last_peer[1])
+    )
+    if visit is not None and (reached_by is None or reached_by.time_ms < visit.time_ms + _VISIT_MS):
+        reached_by = Contact(_phone_name(visit.phone), True, visit.time_ms)
+    return Presence(evidence.is_active, evidence.heard_ms, zone, reached_by)
+
+
+def _await_couriers(
+    holdings: Holdings, presence: Mapping[int, Presence], evidence: Mapping[int, DeviceLiveness], now_ms: int
+) -> dict[int, Presence]:
+    """Return the presence of the devices whose updates reach the observer only by courier."""
+    config = holdings.views.venue.document()
+    intervals = {} if config is None else {plain_zone(zone): minutes for zone, minutes in config.courier_zones}
+    zones = {serial: plain_zone(one.zone) for serial, one in presence.items() if one.zone and intervals}
+    own_zone, awaited = zones.get(holdings.certificate.serial, ""), {}
+    for serial, zone in zones.items():
+        device, witness = presence[serial], evidence[serial].last_peer
+        minutes = 0 if zone == own_zone else max(intervals.get(zone, 0), intervals.get(own_zone, 0))
+        has_failed = evidence[serial].is_lost and witness is not None and zones.get(witness[0].serial) == zone
+        if minutes and not has_failed and device.heard_ms is not None:
+            due_ms = device.heard_ms + 60_000 * minutes
+            is_in_time = device.heard_ms <= now_ms <= due_ms
+            awaited[serial] = replace(device, courier_due_ms=due_ms, awaits_courier=is_in_time)
+    return awaited
+
+
+def _zones(liveness: Liveness, live: LiveStatus | None) -> dict[int, str]:
+    """A hello names the zone in ASCII, so a peer's own heartbeat is preferred."""
+    zones = {} if live is None else {int(peer["serial"]): peer["zone"] for peer in live["peers"]}
+    zones |= {serial: log.newest.zone for serial, log in liveness.newest.items()}
+    if live is not None and live["zone"]:
+        zones[int(live["serial"])] = live["zone"]
+    return zones
+
+
+def _gateways(
+    devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence], liveness: Liveness
+) -> Iterator[Gateway]:
+    for device in devices:
+        log = liveness.newest.get(device.serial)
+        name, serial, evidence = device.name, str(device.serial), presence[device.serial]
+        if log is not None and (uplink := log.newest.uplink) is not None:
+            since_ms = (
+                None
+                if uplink.down_s is None
+                else liveness.local_ms(device.serial, log.signed_ms - 1000 * uplink.down_s)
+            )
+            yield Gateway(name, serial, evidence, uplink.down_s is None, since_ms, uplink.unforwarded_entries)
+        elif Role.GATEWAY in device.roles:
+            yield Gateway(name, serial, evidence, None, None, None)
+
+
+def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
+    """The observer's program knows the state of its uplink before its next heartbeat says so."""
+    upstreams = live.get("upstreams") if live is not None and live["serial"] == gateway.serial else None
+    services = [upstream for upstream in upstreams or () if upstream["upstream"].startswith("https:")]
+    if gateway.uplink_up is not False and any(service["trouble"] for service in services):
+        return replace(gateway, uplink_up=False)
+    if gateway.uplink_up is not True and services and all(service["reached"] for service in services):
+        return replace(gateway, uplink_up=True, uplink_down_since_ms=None, unforwarded_entries=None)
+    return gateway
+
+
+def _links(
+    presence: Mapping[int, Presence], liveness: Liveness, live: LiveStatus | None, now_ms: int
+) -> tuple[Link, ...]:
+    """Return the links between active devices, each as the end that reported last describes it."""
+    reports: dict[int, tuple[int, dict[int, int]]] = {}
+    for serial, log in liveness.newest.items():
+        if (time_ms := liveness.local_ms(serial, log.signed_ms)) is not None:
+            peers = ((liveness.serial_of(link.peer), link.lag_entries) for link in log.newest.links)
+            reports[serial] = time_ms, {peer: lag for peer, lag in peers if peer is not None}
+    if live is not None:
+        lags = {int(one["serial"]): one["they_lack"]["entries"] + one["we_lack"]["entries"] for one in live["peers"]}
+        reports[int(live["serial"])] = now_ms, lags
+    active = {serial for serial, evidence in presence.items() if evidence.is_active}
+    links = {
+        frozenset((serial, peer)): Link(str(min(serial, peer)), str(max(serial, peer)), lag, time_ms)
+        for serial, (time_ms, lags) in sorted(reports.items())
+        for peer, lag in lags.items()
+        if peer != serial and {serial, peer} <= active and (peer not in reports or reports[peer][0] <= time_ms)
+    }
+    return tuple(sorted(links.values(), key=lambda link: (link.first, link.second)))
+
+
+def _phone_visits(views: DeviceViews, liveness: Liveness) -> Iterator[_Visit]:
+    pickups = ((phone, serial, liveness.local_ms(serial, ms)) for phone, serial, ms in views.carried.visits())
+    contacts = (
+        (contact.party, log.device.serial, liveness.logged_ms(log, contact.time_ms))
+        for log in liveness.logs
+        for contact in log.contacts
+        if contact.type is ContactType.PHONE
+    )
+    return (_Visit(time_ms, phone, serial) for phone, serial, time_ms in (*pickups, *contacts) if time_ms is not None)
+
+
+def _phone_name(phone: bytes) -> str:
+    """Return the name that the phone's own page shows."""
+    return f"phone {phone.hex()[:4]}"
+
+
+def _phones(holdings: Holdings, visits: Iterable[_Visit], zones: Mapping[int, str]) -> Iterator[Courier]:
+    """Yield the phones, most recently seen first. `visits` is in ascending order of time."""
+    loads = holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id))
+    logs = {load.phone: [log_id for log_id, _ in load.logs] for load in loads}
+    for visit in sorted({visit.phone: visit for visit in visits}.values(), reverse=True)[:CARRYING_PHONES_MAX]:
+        geneses = (holdings.geneses.get(log_id) for log_id in logs.get(visit.phone, ()))
+        authors = sorted({genesis.certificate.name for genesis in geneses if genesis is not None})
+        yield Courier(_phone_name(visit.phone), zones.get(visit.serial), visit.time_ms, tuple(authors))
+
+
+def _courier_devices(
+    devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence], links: Iterable[Link]
+) -> Iterator[Courier]:
+    """Yield the couriers that have been heard. They do not report which entries they carry."""
+    peers = {int(one): int(other) for link in links for one, other in permutations((link.first, link.second))}
+    for device in devices:
+        evidence = presence[device.serial]
+        if Role.COURIER in device.roles and evidence.heard_ms is not None:
+            zone = presence[peers.get(device.serial, device.serial)].zone  # Its own heartbeat may predate its arrival.
+            yield Courier(device.name, zone or evidence.zone, evidence.heard_ms, (), device.serial in peers)
+
+
+def _tap_latency(views: DeviceViews) -> TapLatency | None:
+    venue: Counter[int] = Counter()
+    p99s = []
+    for serial, bins in views.tap_durations.bins_by_device().items():
+        if (device := views.devices.by_serial(serial)) is not None:
+            venue.update(bins)
+            p99s.append((_distribution(bins).quantile_us(0.99), device.name))
+    if not p99s:
+        return None
+    taps = _distribution(venue)
+    p50, p90, p99, p999 = (round(taps.quantile_us(quantile) / 1000, 1) for quantile in (0.5, 0.9, 0.99, 0.999))
+    return TapLatency(taps.count, p50, p90, p99, p999, slowest_device=max(p99s)[1])
+
+
+def _distribution(bins: Mapping[int, int]) -> Distribution:
+    distribution = Distribution()
+    distribution.add_bins(bins)
+    return distribution

@@ -1,0 +1,159 @@
+"""The problems of gateways, clocks, cloned devices and the observer itself.
+
+None of them makes a night incomplete by itself: that depends only on which entries have arrived.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import SELLING, Role
+from mesh.core.text import format_list
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.presence import LiveStatus, PresenceSection
+from mesh.payments.views.night.report import Gateway, Presence, Problem, Severity
+from mesh.payments.views.night.wording import Wording
+from mesh.remedies import advise, option
+
+RECENT_MS: Final = 15 * 60_000
+"""Bars are switched off after they close, so a complete night is stale only after this time without contact."""
+STALE_CODES: Final = frozenset(
+    {"observer_stopped", "observer_cut_off", "observer_behind", "observer_metered", "no_recent_contact"}
+)
+"""The problems that mean that the report may be out of date."""
+GATEWAY_CODES: Final = frozenset({"gateway_silent", "uplink_down"})
+_NAMES_MAX: Final = 3
+
+
+def presence_problems(
+    holdings: Holdings, section: PresenceSection, live: LiveStatus | None, wording: Wording, *, is_complete: bool
+) -> list[Problem]:
+    """Return the problems of a night. Once it `is_complete`, they are all warnings."""
+    staleness = _observer_problem(holdings, section, live, wording, is_complete=is_complete)
+    if staleness is None and is_complete:
+        staleness = _no_recent_contact(holdings, section, wording)
+    return [
+        *_clones(holdings),
+        *([] if staleness is None else [staleness]),
+        *_gateway_problems(holdings, section.gateways, wording, is_complete=is_complete),
+        *(() if is_complete else _clock_problems(section.wrong_clocks)),
+    ]
+
+
+def _gateway_problems(
+    holdings: Holdings, gateways: Sequence[Gateway], wording: Wording, *, is_complete: bool
+) -> Iterator[Problem]:
+    """A gateway's failure blocks an incomplete night unless another device may still be forwarding."""
+    has_uplink = any(_is_running(gateway.presence) and gateway.uplink_up is not False for gateway in gateways)
+    severity = Severity.WARNING if has_uplink or is_complete else Severity.BLOCKING
+    bars = (device.serial for device in holdings.views.devices.all() if device.roles & SELLING)
+    reported_elsewhere = {holdings.certificate.serial, *bars}
+    for gateway in gateways:
+        name, heard_ms, since_ms = gateway.name, gateway.presence.heard_ms, gateway.uplink_down_since_ms
+        if _is_running(gateway.presence) and gateway.uplink_up is False:
+            since = "" if since_ms is None else f" since {wording.clock(since_ms)}"
+            text = f"{name} has been unable to upload to the settlement service{since}. Sales stay queued."
+            remedy = f"Check the internet connection of {name}, and that the settlement service is running."
+            yield Problem("uplink_down", severity, name, text, remedy, occurrence=_minute(since_ms))
+        elif not _is_running(gateway.presence) and int(gateway.serial) not in reported_elsewhere:
+            state = (
+                "has made no contact yet" if heard_ms is None else f"has been silent since {wording.clock(heard_ms)}"
+            )
+            remedy = f"Check the power and the network of {name}, and that its program is running."
+            text = f"The gateway {name} {state}."
+            yield Problem("gateway_silent", severity, name, text, remedy, occurrence=_minute(heard_ms))
+
+
+def _minute(time_ms: int | None) -> str:
+    """Identify an outage by its start, whose estimate varies slightly between reports."""
+    return "" if time_ms is None else str(time_ms // 60_000)
+
+
+def _is_running(presence: Presence) -> bool:
+    return presence.is_active or presence.awaits_courier
+
+
+def _observer_problem(
+    holdings: Holdings, section: PresenceSection, live: LiveStatus | None, wording: Wording, *, is_complete: bool
+) -> Problem | None:
+    own = holdings.certificate
+    on_site = (device for device in section.in_use if device.roles - {Role.MANAGER, Role.SETTLEMENT})
+    others = [section.devices[device.serial] for device in on_site if device.serial != own.serial]
+    if not others:
+        return None
+    last_ms = _last_contact_ms(others, wording)
+    effect = "so this report may be out of date."
+    if last_ms is not None:
+        effect += f" Last contact with another device: {wording.clock(last_ms)}."
+    if live is None:
+        # An office that serves pages is running, but closes its manager for each change.
+        code, text = "observer_stopped", advise(option(f"{own.name} is not running", "Sync is paused"), ", ", effect)
+        remedy = option("Start it, or get this report from a running gateway.", "It resumes by itself.")
+    elif any(upstream.get("omitted") for upstream in live.get("upstreams") or ()):
+        code, text = "observer_metered", f"{own.name} has a metered uplink, so this report lacks other sites' sales."
+        remedy = "Get this report from the ledger or the office before you act on anything about other sites."
+    elif _is_cut_off(own, live, others) and not (is_complete and _was_just_connected(live, last_ms, wording)):
+        code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
+        remedy = "Check its network, or get this report from another device. The bars may still be selling."
+    elif catch_up := live.get("catch_up"):
+        code, text = (
+            "observer_behind",
+            f"{own.name} is syncing ({catch_up['percent']}%), so this report is not current.",
+        )
+        remedy = "Wait until it is up to date."
+    else:
+        return None
+    return Problem(code, Severity.WARNING, own.name, text, remedy)
+
+
+def _is_cut_off(own: DeviceCertificate, live: LiveStatus, others: Sequence[Presence]) -> bool:
+    hears_others = any(other.is_active for other in others)
+    if Role.SETTLEMENT in own.roles:
+        return not hears_others
+    ledgers = (one for one in live.get("upstreams") or () if one["upstream"].startswith("https:"))
+    if hears_others and any(ledger["reached"] and not ledger["trouble"] for ledger in ledgers):
+        return False
+    is_served = live.get("has_had_contact", True) and any(other.awaits_courier for other in others)
+    return not live["peers"] and (Role.MANAGER in own.roles or not is_served)  # No courier visits an office.
+
+
+def _was_just_connected(live: LiveStatus, last_ms: int | None, wording: Wording) -> bool:
+    """A board without a battery resumes at the time at which it was switched off, so its clock alone cannot tell."""
+    return live.get("has_had_contact", True) and last_ms is not None and wording.now_ms - last_ms <= RECENT_MS
+
+
+def _no_recent_contact(holdings: Holdings, section: PresenceSection, wording: Wording) -> Problem | None:
+    """The observer may be connected to a gateway or the ledger, and still be cut off from every bar."""
+    own = holdings.certificate
+    bars = [section.devices[one.serial] for one in section.in_use if one.roles & SELLING and one.serial != own.serial]
+    last_ms = _last_contact_ms(bars, wording)
+    if last_ms is None or wording.now_ms - last_ms <= RECENT_MS or any(map(_is_running, bars)):
+        return None
+    text = f"No update from any bar since {wording.clock(last_ms)}. Any later sales are not shown."
+    remedy = "If the bars are open again, check their network. Otherwise there is nothing to do."
+    return Problem("no_recent_contact", Severity.WARNING, own.name, text, remedy)
+
+
+def _last_contact_ms(devices: Iterable[Presence], wording: Wording) -> int | None:
+    times = (device.heard_ms for device in devices)
+    return max((time_ms for time_ms in times if time_ms is not None and time_ms <= wording.now_ms), default=None)
+
+
+def _clones(holdings: Holdings) -> Iterator[Problem]:
+    views = holdings.views
+    for bar in views.open_bars.open_bars(views.devices.all(), set(views.trust.revocations.serials())):
+        if bar.runs_twice:
+            text = f"Two machines have run as {bar.device.name} at the same time."
+            remedy = "Stop the copy, keep both directories, and let both sync and close."
+            yield Problem("runs_twice", Severity.WARNING, bar.device.name, text, remedy, serial=str(bar.device.serial))
+
+
+def _clock_problems(names: Sequence[str]) -> Iterator[Problem]:
+    if names:
+        listed = format_list(names, _NAMES_MAX)
+        text = f"The clock on {listed} differs from those of the other devices. No money is affected."
+        subject = names[0] if len(names) == 1 else f"{len(names)} devices"
+        remedy = "Compare the clocks, and set those that are wrong."
+        yield Problem("wrong_clock", Severity.WARNING, subject, text, remedy, occurrence=" ".join(sorted(names)))

@@ -1,0 +1,32 @@
+"""The night report's problems about credit that was loaded twice."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from mesh.payments.formats.ticket_code import ticket_number
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.remedies import at_office
+from mesh.payments.views.night.report import Problem, Severity
+from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.tickets.duplicates import all_duplicates
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.remedies import ChargeDuplicates, advise
+
+
+def ticket_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
+    tickets = holdings.views.tickets
+    for duplicate in (one for one in all_duplicates(tickets) if one.open_minor):
+        body, amount = duplicate.load.body, wording.money(abs(duplicate.open_minor))
+        number, ticket = wristband_number(body.card), ticket_number(body.ticket)
+        if duplicate.open_minor > 0:
+            places = " and ".join(
+                f"{holdings.geneses[load.log_id].certificate.name} ({wording.clock(load.time_ms)})"
+                for load in tickets.credit(body.ticket).loads
+            )
+            text = f"Ticket {ticket} was loaded at {places}. The duplicate {amount} on wristband {number} is held back."
+        else:
+            text = f"Wristband {number} was charged {amount} for ticket {ticket}, which is no longer a duplicate."
+        remedy = advise("To settle it, ", at_office(ChargeDuplicates()))
+        occurrence = duplicate.load.entry_id.hex()
+        yield Problem("duplicate_credit", Severity.WARNING, number, text, remedy, abs(duplicate.open_minor), occurrence)

@@ -1,0 +1,118 @@
+"""How much of an account a bank payout may pay now, and why it is held back (docs/spec/payouts.md)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.missing_taps import ReadEntry, wristband_source
+from mesh.payments.views.tickets.duplicates import held_duplicates
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.case_status import find_resolution
+from mesh.payments.views.wristbands.decisions import blocking_conflicts
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout, has_rivals, in_doubt_minor, rivals_of
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.statement import (
+    AccountStatement,
+    wristband_statement,
+)
+
+
+class Hold(StrEnum):
+    """A reason not to pay an account now."""
+
+    BLOCKED = "blocked"
+    DOUBLE_REISSUE = "double_reissue"
+    MISSING_TAPS = "missing_taps"
+    """The only reason that a manager may override. The amount allows for what the wristband's records show."""
+    RESERVED = "reserved"
+    DUPLICATE_CREDIT = "duplicate_credit"
+    RIVAL_PAYOUT = "rival_payout"
+    PAYOUT_IN_DOUBT = "payout_in_doubt"
+    OVERDRAWN = "overdrawn"
+    """Only for a signed payout: its account no longer covers it."""
+
+
+HOLD_TEXTS: Final = {
+    Hold.BLOCKED: "the wristband is blocked by an open case",
+    Hold.DOUBLE_REISSUE: "the balance comes from a wristband that was replaced twice",
+    Hold.MISSING_TAPS: "some of the wristband's taps have not arrived",
+    Hold.RESERVED: "money is reserved for an unfinished order, such as a cash payout",
+    Hold.DUPLICATE_CREDIT: "the balance includes a ticket's credit that was loaded twice",
+    Hold.RIVAL_PAYOUT: "another run pays the same balance",
+    Hold.PAYOUT_IN_DOUBT: "a payout signed by a revoked or untrusted manager may already have paid the balance",
+    Hold.OVERDRAWN: "the balance has fallen since the payout was signed",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Payable:
+    card: bytes
+    amount_minor: int
+    """What a payout would pay, if nothing holds it back. 0 for an unknown wristband."""
+    holds: tuple[Hold, ...]
+    payouts: tuple[SignedPayout, ...]
+    is_replaced: bool
+    held_back_minor: int = 0
+    """A further amount, which waits for a decision about a previous wristband."""
+
+    def draft(self, run: bytes, claim: bytes, method: PayoutMethod, payee: bytes) -> BankPayout:
+        """Return the body that pays `amount_minor`, which must not be 0."""
+        earlier = tuple(payout.id for payout in self.payouts if not payout.is_reversed)
+        return BankPayout(run, claim, self.card, self.amount_minor, method, payee, earlier)
+
+
+def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Payable:
+    """Return what a reissue would move, less what was already paid out for the same money.
+
+    `read_entry` is called only at gaps and reissues, which most wristbands do not have.
+    """
+    return _assess(views, card, wristband_statement(wristband_source(views, read_entry), card))
+
+
+def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Payable:
+    cards = views.cards
+    account, predecessors = cards.account(card), cards.predecessors(card)
+    replaced = assess_replaced(cards, card) if statement.owed_minor else None
+    reasons = {
+        Hold.BLOCKED: _has_open_case(account) or (replaced is not None and replaced.needs_decision),
+        Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
+        Hold.MISSING_TAPS: statement.has_gaps,
+        Hold.RESERVED: bool(views.approvals.open(card)),
+        Hold.DUPLICATE_CREDIT: bool(held_duplicates(views.tickets, card)),
+        Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
+        Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
+    }
+    amount_minor = min(statement.owed_minor - statement.held_back_minor, AMOUNT_MINOR_MAX)
+    holds = tuple(hold for hold, applies in reasons.items() if applies)
+    return Payable(
+        card, amount_minor, holds, account.payouts, bool(outgoing_reissues(account)), statement.held_back_minor
+    )
+
+
+def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntry) -> tuple[Hold, ...]:
+    """Return the reasons to cancel a pending payout instead of releasing it, given what has arrived since."""
+    cards, card = views.cards, payout.body.card
+    statement = wristband_statement(wristband_source(views, read_entry), card)
+    holds = set(_assess(views, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
+    if rivals_of(payout, cards.account(card).payouts):
+        holds.add(Hold.RIVAL_PAYOUT)
+    elif statement.available_minor < statement.paid_before_minor + statement.undecided_minor:
+        holds.add(Hold.OVERDRAWN)
+    return tuple(hold for hold in Hold if hold in holds)
+
+
+def released_rivals(views: DeviceViews, payout: SignedPayout) -> list[SignedPayout]:
+    """Return the rivals of a payout that may have reached a bank. While there is one, its file must not be written."""
+    rivals = rivals_of(payout, views.cards.payouts.of(payout.body.card))
+    return [rival for rival in rivals if rival.state is not PayoutState.PENDING]
+
+
+def _has_open_case(account: WristbandAccount) -> bool:
+    """A resolved case may leave the wristband blocked, but it has settled how much the guest is owed."""
+    return any(find_resolution(account, conflict)[0] is None for conflict in blocking_conflicts(account))

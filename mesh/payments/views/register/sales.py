@@ -1,0 +1,169 @@
+"""A register's sales by day, hour, product, VAT rate and payment method, for traders and accountants.
+
+The figures group the same postings as the Z reports (:mod:`mesh.payments.views.sales`), and agree with them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, TypeAlias
+
+from mesh.core.entry import Entry
+from mesh.core.kinds import Kind
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
+from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.formats.csv_export import NameCell, NumberCell
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.register.day import BusinessDay, business_days
+from mesh.payments.views.sales.allocation import LineShare, split_lines
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting, sale_postings
+from mesh.payments.views.sales.totals import SalesTotal, Tally, sum_lines
+
+OPEN_AMOUNT_LABEL: Final = "typed amounts"
+COLUMNS: Final = (
+    *("register", "Z", "day", "hour", "kind", "product", "VAT rate", "paid by"),
+    *("number", "amount", "net", "VAT"),
+)
+LINE_KIND_LABELS: Final = {
+    LineKind.GOODS: "sale",
+    LineKind.CUP_OUT: "deposit",
+    LineKind.CUP_BACK: "deposit",
+    LineKind.TIP: "tip",
+}
+
+ProductNameLookup: TypeAlias = Callable[[bytes, int], str]
+"""Maps a price list digest and a product number to the product's name, or to "" if it is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class DaySales:
+    """A business day with its computed totals, its signed totals and its sales."""
+
+    day: BusinessDay
+    signed: ClosingTotals | None
+    """None until the day is closed."""
+    sales: tuple[tuple[int, SaleBody], ...]
+    """(Unix time in milliseconds, sale) pairs."""
+
+    @property
+    def ties_out(self) -> bool:
+        return self.day.ties_out(self.signed)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class SalesGroup:
+    """The key by which order lines are grouped."""
+
+    hour: str
+    kind: str
+    product: str
+    rate: int
+    """The VAT rate in hundredths of a percent, or -1 if none is stated."""
+    tender: PaymentMethod
+
+
+def product_names(catalogues: Iterable[Catalogue]) -> ProductNameLookup:
+    """Return a lookup of each product's name in the price list that it was sold from."""
+    names = {(prices.digest, product.number): product.name for prices in catalogues for product in prices.products}
+    return lambda digest, number: names.get((digest, number), "")
+
+
+def product_label(line: Posting, name_of: ProductNameLookup) -> str:
+    """Return the name under which reports list a receipt line."""
+    kind = LINE_KINDS[line.account]
+    return name_of(line.catalogue, line.product) or (
+        OPEN_AMOUNT_LABEL if kind is LineKind.GOODS else LINE_KIND_LABELS[kind]
+    )
+
+
+def group_postings(hours: Mapping[str, Tally], name_of: ProductNameLookup) -> dict[SalesGroup, SalesTotal]:
+    """Sum the receipt lines of each hour by :class:`SalesGroup`."""
+
+    def group_of(hour: str, line: Posting) -> SalesGroup:
+        kind, rate = LINE_KIND_LABELS[LINE_KINDS[line.account]], -1 if line.rate is None else line.rate
+        return SalesGroup(hour, kind, product_label(line, name_of), rate, line.method)
+
+    totals: dict[SalesGroup, SalesTotal] = {}
+    for hour, postings in hours.items():
+        totals |= sum_lines(postings, partial(group_of, hour))
+    return totals
+
+
+def sales_rows(
+    register: str, z: int | None, totals: Mapping[SalesGroup, SalesTotal], currency: Currency
+) -> Iterator[Sequence[str | int]]:
+    """Yield a day's rows under the heading :data:`COLUMNS`. `z` is None while the day is open."""
+    for group, sold in sorted(totals.items()):
+        date, _, hour = group.hour.partition(" ")
+        rate = NumberCell("" if group.rate < 0 else f"{group.rate / 100:g}")
+        labels = (group.kind, NameCell(group.product), rate, PAYMENT_LABELS[group.tender].lower())
+        yield (NameCell(register), z or "", date, hour, *labels, sold.quantity, *amount_cells(sold, currency))
+
+
+def amount_cells(total: SalesTotal, currency: Currency) -> tuple[str, str, str]:
+    """Format the gross amount, the net amount and the VAT. The last two are empty if no VAT is stated."""
+    gross = format_plain_amount(total.gross_minor, currency)
+    if total.net_minor is None:
+        return gross, "", ""
+    return gross, format_plain_amount(total.net_minor, currency), format_plain_amount(total.vat_minor, currency)
+
+
+def format_plain_amount(amount_minor: int, currency: Currency) -> NumberCell:
+    """Format an amount without the currency code.
+
+    >>> format_plain_amount(-650, Currency("EUR", 2))
+    '-6.50'
+    """
+    return NumberCell(currency.format(amount_minor).removeprefix(f"{currency.code} "))
+
+
+# -- Adapters for programs that work with decoded sales ------------------------------------------------------------
+
+
+def sales_by_day(entries: Iterable[Entry]) -> Iterator[DaySales]:
+    """Yield each business day in a register's money entries, oldest first. The last may still be open."""
+    sales: list[tuple[int, SaleBody]] = []
+
+    def collect_sales() -> Iterator[Entry]:
+        for entry in entries:
+            if entry.kind == Kind.SALE:
+                sales.append((entry.time_ms, decode_sale(entry.body)))
+            yield entry
+
+    for day, signed in business_days(collect_sales()):
+        if signed is not None or sales or day.opened_ms:  # A float that was carried over does not open a day.
+            yield DaySales(day, signed, tuple(sales))
+        sales.clear()
+
+
+def group_sales(
+    sales: Iterable[tuple[int, SaleBody]], name_of: ProductNameLookup, hour_of: Callable[[int], str]
+) -> dict[SalesGroup, SalesTotal]:
+    """Sum order lines by :class:`SalesGroup`. `hour_of` formats a timestamp as its date and hour."""
+    hours: defaultdict[str, Counter[Posting]] = defaultdict(Counter)
+    for time_ms, sale in sales:
+        hours[hour_of(time_ms)].update(sale_postings(sale))
+    return group_postings(hours, name_of)
+
+
+def split_by_method(sale: SaleBody) -> Iterator[tuple[OrderLine, PaymentMethod, LineShare]]:
+    """Yield each line's (quantity, gross, net) share for each payment method. The shares add up to the line."""
+    return split_lines(sale.order.lines, [(tender.kind, tender.amount_minor) for tender in sale.tenders])
+
+
+def spreadsheet_rows(
+    days_of: Iterable[tuple[str, DaySales]],
+    name_of: ProductNameLookup,
+    hour_of: Callable[[int], str],
+    currency: Currency,
+) -> Iterator[Sequence[str | int]]:
+    """Yield the heading and the rows for (register name, day) pairs."""
+    yield COLUMNS
+    for register, daily in days_of:
+        z = daily.day.z if daily.signed else None
+        yield from sales_rows(register, z, group_sales(daily.sales, name_of, hour_of), currency)

@@ -1,0 +1,234 @@
+"""The sales journals of registers (points of sale), from the logs of a device, a ledger or an archive.
+
+Every complete replica gives the same report. Missing and invalid entries are counted, so that reports can flag them.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.chain import Fields, Genesis
+from mesh.core.device_name import same_device_name
+from mesh.core.entry import Entry, decode_entry
+from mesh.core.kinds import SELLING, Kind
+from mesh.errors import LocalError
+from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.entries.giveaway import Giveaway, decode_giveaway
+from mesh.payments.entries.table import validation_error
+from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.giveaways.totals import GiveawayTotal, total_giveaways
+from mesh.payments.views.lists.staff import cashier_label, cashier_names
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.scope import WHOLE_EVENT, Scope
+from mesh.payments.views.register.day import BusinessDay
+from mesh.payments.views.register.night_days import part_in_night
+from mesh.payments.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
+from mesh.payments.views.register.replay import replay_days
+from mesh.payments.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
+from mesh.payments.views.register.z_report import ReportHeading
+from mesh.payments.views.sales.journal import Journal, fields_of
+from mesh.payments.views.sales.log_order import money_logs
+from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, tally
+from mesh.replication.trust import TrustView
+
+
+class UnknownRegister(LocalError):
+    """No register of that name is known here."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedDay:
+    """A business day with its computed totals, its signed totals (None while it is open) and its receipt lines."""
+
+    day: BusinessDay
+    signed: ClosingTotals | None
+    lines: dict[SalesGroup, SalesTotal]
+    ties_out: bool
+    """False if the whole day's entries differ from `signed`."""
+    is_part: bool = False
+    """True if `day` and `lines` leave out the entries of other nights."""
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterJournal:
+    """A register's business days, oldest first."""
+
+    register: DeviceCertificate
+    days: tuple[ReportedDay, ...]
+    missing: int
+    """Entries that are known to exist and are not here, in any night."""
+    invalid: int
+    """Entries after a fork or a revocation cutoff, and entries that fail validation, in any night."""
+    carried: PerpetualTotals | None = None
+    """The totals of earlier registers with its name; None for the first."""
+    giveaways: tuple[GiveawayTotal, ...] = ()
+
+    def heading(self, cashiers: Mapping[int, str], clock: Callable[[int], str]) -> ReportHeading:
+        name_of = partial(cashier_label, cashiers)
+        return ReportHeading(self.register.name, clock, name_of, self.register.receipt_id, self.carried)
+
+    def caveats(self) -> Iterator[str]:
+        if self.missing:
+            yield f"Totals may be too low. Entries not synced to this device: {self.missing:,}."
+        if self.invalid:
+            yield f"Entries left out because they are untrusted or invalid: {self.invalid:,}."
+        for z in (daily.day.z for daily in self.days if daily.day.signed_after_restore):
+            yield f"Z {z} was made after a restore and lacks some earlier transactions. These figures include them."
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterJournals:
+    """Journals with the context needed to display them. `problems` lists read errors."""
+
+    journals: tuple[RegisterJournal, ...]
+    currency: Currency
+    cashiers: dict[int, str]
+    """The names of current and former cashiers by number."""
+    problems: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class SourceLog:
+    log_id: bytes
+    genesis: Genesis
+    entries: Callable[[], Iterable[Entry]]
+
+    def by_seq(self) -> dict[int, Entry]:
+        """Read the entries. At a fork, the branch that comes first wins."""
+        found: dict[int, Entry] = {}
+        for entry in self.entries():
+            found.setdefault(entry.seq, entry)
+        return found
+
+
+@dataclass(frozen=True, slots=True)
+class JournalSource:
+    """The logs that a report is based on. `name` stands for their location in messages."""
+
+    name: str
+    holder: DeviceCertificate
+    logs: Sequence[SourceLog]
+    views: DeviceViews
+    """Only the venue configuration, the price lists and the staff lists are used."""
+    trust_in: Callable[[int], TrustView]
+    """Returns a view that covers the logs of the device with this serial."""
+
+    @classmethod
+    def of_holdings(cls, name: str, holdings: Holdings) -> JournalSource:
+        def entries(log_id: bytes) -> Iterator[Entry]:
+            return (
+                decode_entry(data) for batch in holdings.batches(log_id, 0, ENTRY_SEQ_MAX) for data in batch.entries
+            )
+
+        logs = [SourceLog(log_id, genesis, partial(entries, log_id)) for log_id, genesis in holdings.geneses.items()]
+        return cls(name, holdings.certificate, logs, holdings.views, lambda serial: holdings.views.trust)
+
+
+def build_journals(
+    source: JournalSource, name: str | None, hour_of: Callable[[int], str] = str, scope: Scope = WHOLE_EVENT
+) -> RegisterJournals:
+    """Read the journal of every register called `name`. Money logs under other names are not read.
+
+    Without a name, read the holder's own journal if it is a register, and otherwise those of all registers. `hour_of`
+    formats Unix time in milliseconds as a date and hour.
+    """
+    registers, views = _select_registers(source, name), source.views
+    if (document := views.venue.document()) is None:
+        raise LocalError(f"{source.name} has no venue configuration, so the currency is unknown: sync it first")
+    name_of, journals = product_names(views.catalogue.known()), []
+    cashiers = cashier_names(views.staff.known())
+    for register in registers:
+        logs = [log for log in source.logs if log.genesis.certificate.serial == register.serial]
+        entries = _TrustedEntries(logs, source.trust_in(register.serial), views.root)
+        days = tuple(_reported_days(register, entries, name_of, hour_of, scope))
+        earlier = [_latest_totals(logs, views.root) for logs in predecessor_logs(register, source.logs)]
+        carried = carried_totals(register, earlier)
+        given = total_giveaways(((register.name, one) for one in entries.giveaways(scope)), cashiers)
+        journals.append(RegisterJournal(register, days, entries.missing, entries.invalid, carried, given))
+    return RegisterJournals(tuple(journals), document.currency, cashiers)
+
+
+def _select_registers(source: JournalSource, name: str | None) -> list[DeviceCertificate]:
+    holder = source.holder
+    if name is None and holder.roles & SELLING:
+        return [holder]
+    authors = {log.genesis.certificate.serial: log.genesis.certificate for log in source.logs} | {holder.serial: holder}
+    sellers = sorted(
+        (author for author in authors.values() if author.roles & SELLING),
+        key=lambda seller: (seller.name, seller.receipt_series, seller.serial),
+    )
+    if name is None:
+        return sellers or [holder]
+    if selected := [seller for seller in sellers if same_device_name(seller.name, name)]:
+        return selected
+    known = ", ".join(sorted({repr(seller.name) for seller in sellers})) or "none"
+    raise UnknownRegister(
+        f"no register named {name!r} was found in {source.name} (known registers: {known}). If it has sales that "
+        "are not synced yet, run this on the register itself"
+    )
+
+
+def _latest_totals(logs: Sequence[SourceLog], root: VenueRoot) -> PerpetualTotals:
+    stored = (log.by_seq() for log in reversed(money_logs(logs)))
+    newest_first = (entries[seq] for entries in stored for seq in sorted(entries, reverse=True))
+    return latest_totals(newest_first, {log.log_id: log.genesis for log in logs}, root)
+
+
+def _reported_days(
+    register: DeviceCertificate,
+    entries: _TrustedEntries,
+    name_of: ProductNameLookup,
+    hour_of: Callable[[int], str],
+    scope: Scope,
+) -> Iterator[ReportedDay]:
+    journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of)
+    for day, signed, all_records in replay_days(entries.logs, entries, journal):
+        part, records = part_in_night(day, all_records, scope.night)
+        if records:
+            hours = group_by_hour(records, hour_of)
+            lines = group_postings({hour: tally(hours[hour]) for hour in hours}, name_of)
+            yield ReportedDay(part, signed, lines, day.ties_out(signed), is_part=part is not day)
+
+
+@dataclass(slots=True)
+class _TrustedEntries:
+    """A register's valid and trusted money entries in order. Iterating over them counts the others."""
+
+    logs: Sequence[SourceLog]
+    trust: TrustView
+    root: VenueRoot
+    missing: int = 0
+    invalid: int = 0
+    _giveaways: list[Entry] = field(default_factory=list)
+
+    def giveaways(self, scope: Scope) -> Iterable[Giveaway]:
+        """Return those among the entries read so far, each once."""
+        found = dict[bytes, Giveaway]()
+        for entry in self._giveaways:
+            if scope.night_of is None or scope.night_of(entry.log_id, entry.seq) == scope.night:
+                giveaway = decode_giveaway(entry.body)
+                found[giveaway.reference or entry.id] = giveaway
+        return found.values()
+
+    def __iter__(self) -> Iterator[Fields]:
+        known_seq: defaultdict[bytes, int] = defaultdict(lambda: -1)
+        for log in self.logs:
+            for head in log.genesis.known_heads:
+                known_seq[head.log_id] = max(known_seq[head.log_id], head.seq)
+        for log in money_logs(self.logs):
+            stored = log.by_seq()
+            self.missing += max(known_seq[log.log_id], *stored, -1) + 1 - len(stored)
+            for seq, entry in sorted(stored.items()):
+                violation = validation_error(entry, log.genesis, self.root)
+                if violation is None and self.trust.counts(log.log_id, seq, entry.id):
+                    if entry.kind == Kind.GIVEAWAY:
+                        self._giveaways.append(entry)
+                    yield fields_of(entry)
+                else:
+                    self.invalid += 1

@@ -1,0 +1,50 @@
+"""The names under which reports list registers, products and losses."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL
+from mesh.payments.views.wristbands.losses import LossAccount
+
+CREDITS_LABEL: Final = "refunds without a receipt"
+UNPOSTED_LABEL: Final = "taps that are not posted"
+LOSS_LABELS: Final[Mapping[str, str]] = {
+    LossAccount.LOSS: "Loss",
+    LossAccount.SUSPENSE: "In suspense",
+    LossAccount.BORNE_BY_VENUE: "Reimbursed by the venue",
+    LossAccount.UNPOSTED: "Possible loss",
+}
+_PRODUCT_TITLES: Final = {
+    OPEN_AMOUNT_LABEL: "Custom amounts",
+    CREDITS_LABEL: "Credits without receipt",
+    UNPOSTED_LABEL: "Taps not posted",
+    "deposit": "Deposits",
+    "tip": "Tips",
+}
+_FINGERPRINT_CHARS: Final = 4
+
+
+def register_labels(registers: Collection[DeviceCertificate]) -> dict[int, str]:
+    """Return, by serial, each register's name, with a suffix if others have or had that name."""
+    uses = Counter((one.name, one.receipt_series) for one in registers)
+
+    def suffix(register: DeviceCertificate) -> str:
+        if uses[register.name, register.receipt_series] > 1:  # Earlier releases issued no receipt series.
+            return f" ({register.fingerprint[:_FINGERPRINT_CHARS]})"
+        return "" if register.receipt_series == 1 else f" (series {register.receipt_series})"
+
+    return {register.serial: register.name + suffix(register) for register in registers}
+
+
+def product_title(label: str) -> str:
+    """Return the name of a product row in a text report. JSON and CSV keep the labels that were released."""
+    return _PRODUCT_TITLES.get(label, label)
+
+
+def rate_title(rate: int | None) -> str:
+    """Return the name of a VAT rate, which is given in hundredths of a percent."""
+    return "No VAT stated" if rate is None else f"{rate / 100:g} %"

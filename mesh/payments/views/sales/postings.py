@@ -1,0 +1,139 @@
+"""The accounts of the sales model, and the postings of one receipt or one movement of money.
+
+Debits are positive and credits negative. The postings that one function returns sum to zero.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import IntEnum, auto
+from typing import Final, NamedTuple, TypeAlias
+
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
+from mesh.payments.views.sales.allocation import split_lines
+
+
+class SalesAccount(IntEnum):
+    """An account of a register. The values are neither stored nor sent."""
+
+    GOODS = auto()
+    REFUNDS = auto()
+    """Goods on a receipt that refunds an earlier one."""
+    DEPOSITS_CHARGED = auto()
+    DEPOSITS_RETURNED = auto()
+    TIPS = auto()
+    GIFTS = auto()
+    """Discounts and goods given away, at their list price."""
+    WAIVED = auto()
+    """The contra account of `GIFTS`. Turnover contains only the amounts that were charged."""
+    UNITEMISED = auto()
+    """Wristband sales and voids without a receipt."""
+    CREDITS = auto()
+    """Amounts refunded to wristbands without a receipt, by the `refund` command."""
+    UNPOSTED = auto()
+    """Wristband payments on receipts whose taps are missing or invalid, and which the venue therefore does not owe."""
+    TOP_UPS = auto()
+    """Credited with top-ups, and debited with their voids."""
+    CARD_REFUNDS_DUE = auto()
+    """Credited when a top-up by bank card is voided, and debited when the guest has the money again."""
+    PAYOUTS = auto()
+    CASH_MOVEMENTS = auto()
+    """Cash that staff put into the drawer or take out of it."""
+    ROUNDING = auto()
+    WRISTBANDS = auto()
+    CARDS = auto()
+    DRAWER = auto()
+    VOUCHERS = auto()
+    GIVEN = auto()
+    TICKETS = auto()
+    """Credit that guests paid to the ticket shop."""
+
+
+PAYMENT_ACCOUNTS: Final[Mapping[PaymentMethod, SalesAccount]] = {
+    PaymentMethod.WRISTBAND: SalesAccount.WRISTBANDS,
+    PaymentMethod.CARD: SalesAccount.CARDS,
+    PaymentMethod.CASH: SalesAccount.DRAWER,
+    PaymentMethod.VOUCHER: SalesAccount.VOUCHERS,
+    PaymentMethod.GIVEN: SalesAccount.GIVEN,
+    PaymentMethod.TICKET: SalesAccount.TICKETS,
+}
+assert PAYMENT_ACCOUNTS.keys() == set(PaymentMethod), "every payment method needs an account"
+
+_ACCOUNT_OF_LINE: Final[Mapping[LineKind, SalesAccount]] = {
+    LineKind.GOODS: SalesAccount.GOODS,
+    LineKind.CUP_OUT: SalesAccount.DEPOSITS_CHARGED,
+    LineKind.CUP_BACK: SalesAccount.DEPOSITS_RETURNED,
+    LineKind.TIP: SalesAccount.TIPS,
+}
+LINE_KINDS: Final[Mapping[SalesAccount, LineKind]] = {
+    SalesAccount.REFUNDS: LineKind.GOODS,
+    **{account: kind for kind, account in _ACCOUNT_OF_LINE.items()},
+}
+"""The accounts of receipt lines. Together they are credited with the sum of the receipts."""
+
+
+class Posting(NamedTuple):
+    """A debit or credit. :class:`.views.sales.journal.JournalRecord` adds the register, shift, cashier and time."""
+
+    account: SalesAccount
+    amount_minor: int
+    """VAT included."""
+    method: PaymentMethod
+    quantity: int = 0
+    """The number of items, negative if they came back; or the number of taps."""
+    net_minor: int | None = None
+    """The amount without VAT, with the same sign. None if no VAT is stated."""
+    rate: int | None = None
+    """The VAT rate in hundredths of a percent."""
+    catalogue: bytes = b""
+    product: int = 0
+    """The product's number in the price list with the digest `catalogue`; 0 for a typed amount."""
+    reason: int = 0
+    """A `DiscountReason` for `GIFTS`, and a `CreditReason` for `CREDITS`."""
+    is_tender: bool = False
+    """True for a payment on a receipt."""
+
+
+Postings: TypeAlias = tuple[Posting, ...]
+
+
+def sale_postings(sale: SaleBody, rounding_minor: int = 0) -> Postings:
+    """Return the postings of a valid SALE entry. `rounding_minor` comes from its supplement."""
+    payments = [(tender.kind, tender.amount_minor) for tender in sale.tenders]
+    postings = receipt_postings(sale.order.catalogue, sale.order.lines, payments, is_refund=bool(sale.about))
+    return postings + rounding_postings(rounding_minor)
+
+
+def receipt_postings(
+    catalogue: bytes, lines: Sequence[OrderLine], payments: Sequence[tuple[PaymentMethod, int]], *, is_refund: bool
+) -> Postings:
+    """Debit each payment, and credit each line once for each method that paid for it."""
+    postings = [Posting(PAYMENT_ACCOUNTS[method], amount, method, is_tender=True) for method, amount in payments]
+    for line, method, (quantity, gross, net) in split_lines(lines, payments):
+        account = SalesAccount.REFUNDS if is_refund and line.kind is LineKind.GOODS else _ACCOUNT_OF_LINE[line.kind]
+        net_minor = None if net is None else -net
+        postings.append(Posting(account, -gross, method, quantity, net_minor, line.rate, catalogue, line.product))
+    return (*postings, *_discount_postings(catalogue, lines))
+
+
+def _discount_postings(catalogue: bytes, lines: Sequence[OrderLine]) -> Iterator[Posting]:
+    for line in lines:
+        if line.discount_minor:
+            amount = line.discount_minor if line.quantity > 0 else -line.discount_minor
+            tags = (line.quantity, None, line.rate, catalogue, line.product, line.reason)
+            yield Posting(SalesAccount.GIFTS, amount, PaymentMethod.GIVEN, *tags)
+            yield Posting(SalesAccount.WAIVED, -amount, PaymentMethod.GIVEN, *tags)
+
+
+def transfer(
+    method: PaymentMethod, amount_minor: int, account: SalesAccount, quantity: int = 0, reason: int = 0
+) -> Postings:
+    """Debit the method's account and credit `account`. The amount is negative if the register gives money out."""
+    debit = Posting(PAYMENT_ACCOUNTS[method], amount_minor, method)
+    return debit, Posting(account, -amount_minor, method, quantity, reason=reason)
+
+
+def rounding_postings(rounding_minor: int) -> Postings:
+    """Return the postings for cash that the drawer gained or lost by rounding."""
+    return transfer(PaymentMethod.CASH, rounding_minor, SalesAccount.ROUNDING) if rounding_minor else ()

@@ -1,0 +1,224 @@
+"""Sums of the sales model's postings over short runs of each money log, so that a report need not read every sale.
+
+The runs are a cache. They need not cover a log, and may overlap. They record entries as signed, so a reader must go
+back to the entries wherever a run is missing, or a fork, a duplicate or a tap that is not posted affects it
+(:mod:`mesh.payments.views.night.registers`).
+
+A wristband payment counts with its tap. The other payments of a receipt count with its SALE entry.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from functools import lru_cache
+from operator import add
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from mesh.core.certificate import VenueRoot
+from mesh.core.chain import EntryBatch, Fields, Genesis
+from mesh.core.entry import LOG_ID_BYTES
+from mesh.core.kinds import Kind, Operation
+from mesh.core.tables import Table, Tables
+from mesh.errors import PeerError
+from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.payments.entries.fields import KIND, SEQ
+from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.payments.entries.sale import SALE
+from mesh.payments.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
+from mesh.payments.entries.tap_body import peek_tap
+from mesh.payments.entries.till import TillAction, decode_till
+from mesh.payments.views.sales.journal import tap_postings, till_postings
+from mesh.payments.views.sales.postings import Posting, SalesAccount, rounding_postings
+from mesh.payments.views.sales.sale_reader import read_sale
+
+RUN_ENTRIES: Final = 64
+"""A run is closed at this length. Longer runs take less space, but more time to split."""
+_PAGE_ENTRIES: Final = 2048
+_OTHER_TENDER: Final = re.compile(
+    b"\x83[%b]" % re.escape(bytes(method for method in PAYMENT_METHODS if method is not PaymentMethod.WRISTBAND))
+)
+"""The first CBOR bytes of a tender that is not a wristband. Searching for them avoids decoding most other sales."""
+_CONTROL_SIGNS: Final[dict[int, int]] = {Operation.SALE: 1, Operation.VOID: -1}
+# Plain integers, because looking up an enum member is slow.
+_TAP, _SALE, _TILL = int(Kind.TAP), int(Kind.SALE), int(Kind.TILL)
+
+
+class Totals(NamedTuple):
+    """The sums of some entries of a register."""
+
+    sales_minor: int = 0
+    """Sales less refunds, by all payment methods."""
+    top_ups_minor: int = 0
+    """Top-ups less payouts."""
+    cash_minor: int = 0
+    """The net cash that went into the drawer."""
+    cash_postings: int = 0
+    recorded_minor: int = 0
+    """Every tap and every other payment, as a positive amount (:mod:`mesh.payments.views.monitoring.money_at_risk`)."""
+    control_minor: int = 0
+    """Sale taps less void taps, which an acknowledgement states too."""
+    other_sales_minor: int = 0
+    """The part of `sales_minor` that was not paid with wristbands."""
+
+
+def add_up(parts: Iterable[Totals]) -> Totals:
+    return Totals(*map(sum, zip(*parts, strict=True)))
+
+
+class CashCount(NamedTuple):
+    """The cash found in a drawer: a float if `z` is 0, or else the count of that Z report."""
+
+    amount_minor: int
+    z: int = 0
+    signed_expected_minor: int = 0
+
+
+class Run(NamedTuple):
+    """Consecutive entries of a log. A supplement is in the same run as the entry that it describes."""
+
+    first_seq: int
+    last_seq: int
+    totals: Totals | None
+    """None for an entry that arrived before its predecessor, which may be its supplement."""
+    nonces: tuple[bytes, ...] = ()
+    """The nonces of the sales that count in `totals`."""
+    cash_count: CashCount | None = None
+    """The last entry, if it is a float or a count. No other entry of a run is."""
+
+
+Movement: TypeAlias = tuple[int, Totals, tuple[bytes, ...], CashCount | None]
+"""The seq of one entry, followed by the last three fields of its run."""
+
+
+def read_movements(entries: Iterable[Fields], genesis: Genesis, root: VenueRoot) -> Iterator[Movement]:
+    """Yield the entries of one log that move or count money. Invalid ones are skipped, but taps are not validated."""
+    latest: Supplement | None = None
+    described_seq = -1
+    for _, _, seq, _, _, kind, body in entries:
+        supplement = latest if seq == described_seq else None
+        try:
+            if kind == _TAP:
+                _, operation, amount_minor = peek_tap(body)
+                if amount_minor <= AMOUNT_MINOR_MAX:
+                    yield seq, _tap_totals(operation, amount_minor, supplement), (), None
+            elif kind == _SALE:
+                if supplement is not None or _OTHER_TENDER.search(body):
+                    SALE.read_valid(body, genesis, root)
+                    _, nonce, _, _, _, postings, _ = read_sale(body)
+                    rounding = rounding_postings(0 if supplement is None else supplement.rounding_minor)
+                    yield seq, _receipt_totals(postings + rounding), (nonce,), None
+            elif kind == _TILL:
+                yield _till_movement(seq, body, supplement)
+            elif kind in SUPPLEMENT_KINDS:
+                latest, described_seq = decode_supplement(body, kind), seq + 1
+        except (PeerError, IndexError):
+            continue
+
+
+@lru_cache(maxsize=4096)
+def _tap_totals(operation: int, amount_minor: int, supplement: Supplement | None) -> Totals:
+    postings = tap_postings(operation, amount_minor, supplement)
+    return Totals(
+        _debit(postings, SalesAccount.WRISTBANDS),
+        -_debit(postings, SalesAccount.TOP_UPS) - _debit(postings, SalesAccount.PAYOUTS),
+        *_cash(postings),
+        amount_minor,
+        _CONTROL_SIGNS.get(operation, 0) * amount_minor,
+    )
+
+
+def _receipt_totals(postings: Sequence[Posting]) -> Totals:
+    paid = [one.amount_minor for one in postings if one.is_tender and one.method is not PaymentMethod.WRISTBAND]
+    return Totals(sum(paid), 0, *_cash(postings), sum(map(abs, paid)), 0, sum(paid))
+
+
+def _till_movement(seq: int, body: bytes, supplement: Supplement | None) -> Movement:
+    till = decode_till(body)
+    amount_minor, cash_count = till.amount_minor + (0 if supplement is None else supplement.excess_minor), None
+    if till.closing is not None:
+        cash_count = CashCount(amount_minor, till.closing.z, till.closing.expected_minor)
+    elif till.what is TillAction.FLOAT:
+        cash_count = CashCount(amount_minor)
+    return seq, Totals(0, 0, *_cash(till_postings(till.what, amount_minor))), (), cash_count
+
+
+def _debit(postings: Iterable[Posting], account: SalesAccount) -> int:
+    return sum(posting.amount_minor for posting in postings if posting.account is account)
+
+
+def _cash(postings: Iterable[Posting]) -> tuple[int, int]:
+    amounts = [posting.amount_minor for posting in postings if posting.account is SalesAccount.DRAWER]
+    return sum(amounts), sum(map(bool, amounts))
+
+
+def _decode_page(rows: Any) -> list[Run]:
+    return [
+        Run(first_seq, last_seq, totals and Totals(*totals), tuple(nonces), cash_count and CashCount(*cash_count))
+        for first_seq, last_seq, totals, nonces, cash_count in rows
+    ]
+
+
+class RunningTotalsView:
+    """The runs of the selling devices' money logs. `own_logs` are left out, so that a tap does no work here."""
+
+    def __init__(self, root: VenueRoot, own_logs: AbstractSet[bytes], tables: Tables) -> None:
+        self._root, self._own_logs = root, own_logs
+        self._pages: Table[list[Run]] = tables.open("running totals", decode=_decode_page)
+        """By log id and the page number of the runs' last seqs."""
+
+    def fold(self, batch: EntryBatch, genesis: Genesis) -> None:
+        log_id, entries, first_seq = batch.log_id, batch.fields, batch.first_seq
+        if log_id in self._own_logs:
+            return
+        if first_seq and entries[0][KIND] not in SUPPLEMENT_KINDS and not self._covers(log_id, first_seq - 1):
+            self._add(log_id, Run(first_seq, first_seq, None))
+            entries, first_seq = entries[1:], first_seq + 1
+        parts, nonces = list[Totals](), tuple[bytes, ...]()
+        for seq, totals, nonce, cash_count in read_movements(entries, genesis, self._root):
+            parts.append(totals)
+            nonces += nonce
+            if cash_count is not None or seq - first_seq >= RUN_ENTRIES - 1:
+                self._add(log_id, Run(first_seq, seq, add_up(parts), nonces, cash_count))
+                first_seq, parts, nonces = seq + 1, [], ()
+        last_seq = next((fields[SEQ] for fields in reversed(entries) if fields[KIND] not in SUPPLEMENT_KINDS), -1)
+        if first_seq <= last_seq:
+            self._add(log_id, Run(first_seq, last_seq, add_up(parts), nonces))
+
+    def runs(self) -> dict[bytes, list[Run]]:
+        """Return each log's runs, ordered by their first seqs."""
+        by_log: defaultdict[bytes, list[Run]] = defaultdict(list)
+        for key, page in self._pages.items():
+            by_log[key[:LOG_ID_BYTES]] += page
+        return {log_id: sorted(runs, key=lambda run: run[:2]) for log_id, runs in by_log.items()}
+
+    def _covers(self, log_id: bytes, seq: int) -> bool:
+        """Return True if a run ends at `seq`, which shows that the entry there is no supplement."""
+        return any(run.last_seq == seq for run in reversed(self._pages.get(_page_key(log_id, seq)) or ()))
+
+    def _add(self, log_id: bytes, run: Run) -> None:
+        page = self._pages.edit(_page_key(log_id, run.last_seq), list)
+        for index in reversed(range(len(page))):
+            known = page[index]
+            if known.first_seq <= run.first_seq and run.last_seq <= known.last_seq:
+                return
+            if known.last_seq + 1 == run.first_seq:
+                if (joined := _join(known, run)) is not None:
+                    page[index] = joined
+                    return
+                break
+        page.append(run)
+
+
+def _page_key(log_id: bytes, seq: int) -> bytes:
+    return log_id + (seq // _PAGE_ENTRIES).to_bytes(4, "big")
+
+
+def _join(first: Run, second: Run) -> Run | None:
+    is_too_long = second.last_seq - first.first_seq >= RUN_ENTRIES
+    if first.totals is None or second.totals is None or first.cash_count is not None or is_too_long:
+        return None
+    totals = Totals(*map(add, first.totals, second.totals))
+    return Run(first.first_seq, second.last_seq, totals, first.nonces + second.nonces, second.cash_count)

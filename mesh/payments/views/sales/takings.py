@@ -1,0 +1,86 @@
+"""The sums of a bar's postings, and what the venue owes for them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field, fields
+from typing import Final
+
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.sales.postings import Posting, SalesAccount
+
+
+def amount_owed(sold_minor: int, refunded_minor: int, vouchers_minor: int) -> int:
+    """Return the amount that the venue owes a trader, who has already collected cash and card payments."""
+    return sold_minor - refunded_minor + vouchers_minor
+
+
+@dataclass(slots=True)
+class Takings:
+    """The number of sales, and amounts in minor units. `sold_minor` is wristband sales before refunds."""
+
+    sales: int = 0
+    sold_minor: int = 0
+    refunded_minor: int = 0
+    topped_up_minor: int = 0
+    card_top_ups_minor: int = 0
+    """The part of `topped_up_minor` that was paid by bank card."""
+    paid_out_minor: int = 0
+    deposits_charged_minor: int = 0
+    deposits_returned_minor: int = 0
+    tips_minor: int = 0
+    rounding_minor: int = 0
+    by_method: Counter[PaymentMethod] = field(default_factory=Counter)
+    """Net sales by the payment methods other than wristbands."""
+    ticket_top_ups_minor: int = 0
+    """The part of `topped_up_minor` that was bought with tickets."""
+
+    @property
+    def owed_minor(self) -> int:
+        return amount_owed(self.sold_minor, self.refunded_minor, self.by_method[PaymentMethod.VOUCHER])
+
+    @property
+    def turnover_minor(self) -> int:
+        """Sales less refunds, by all payment methods."""
+        return self.sold_minor - self.refunded_minor + self.by_method.total()
+
+    def add(self, posting: Posting, times: int) -> None:
+        debit_minor = posting.amount_minor * times
+        match posting.account:
+            case SalesAccount.GOODS:
+                pass
+            case SalesAccount.WRISTBANDS:
+                self.sold_minor += max(0, debit_minor)
+                self.refunded_minor += max(0, -debit_minor)
+            case _ if posting.is_tender:
+                self.by_method[posting.method] += debit_minor
+            case SalesAccount.DEPOSITS_CHARGED:
+                self.deposits_charged_minor -= debit_minor
+            case SalesAccount.DEPOSITS_RETURNED:
+                self.deposits_returned_minor += debit_minor
+            case SalesAccount.TIPS:
+                self.tips_minor -= debit_minor
+            case SalesAccount.TOP_UPS:
+                self.topped_up_minor -= debit_minor
+                self.card_top_ups_minor -= debit_minor if posting.method is PaymentMethod.CARD else 0
+                self.ticket_top_ups_minor -= debit_minor if posting.method is PaymentMethod.TICKET else 0
+            case SalesAccount.PAYOUTS:
+                self.paid_out_minor += debit_minor
+            case SalesAccount.ROUNDING:
+                self.rounding_minor -= debit_minor
+            case SalesAccount.UNITEMISED:
+                self.sales += posting.quantity * times
+            case _:
+                pass
+
+
+SUMMED_FIELDS: Final = tuple(member.name for member in fields(Takings) if member.name != "by_method")
+
+
+def sum_takings(parts: Iterable[Takings]) -> Takings:
+    listed = list(parts)
+    total = Takings(**{name: sum(getattr(part, name) for part in listed) for name in SUMMED_FIELDS})
+    for part in listed:
+        total.by_method.update(part.by_method)
+    return total

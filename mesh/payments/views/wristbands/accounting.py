@@ -1,0 +1,72 @@
+"""Apply one version of the accounting rules to a wristband. Devices and the ledger both call this."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
+
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_CORROBORATION
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount, compute_account
+from mesh.payments.views.wristbands.adjustments import apply_adjustments
+from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.payments.views.wristbands.disputes import guest_records
+from mesh.payments.views.wristbands.history import ReadRecords, link_history
+from mesh.payments.views.wristbands.losses import suspense_transactions
+from mesh.payments.views.wristbands.payouts import SignedPayout, paid_out_minor
+from mesh.payments.views.wristbands.reimbursements import apply_reimbursements, claims_under
+from mesh.payments.views.wristbands.uncorroborated import exclude_uncorroborated, is_vouched_for
+
+
+class Aborts(NamedTuple):
+    """Tests for a trusted abort of a transaction, of the record with a hash prefix, and of a tap id."""
+
+    has_tap: Callable[[Transaction], bool]
+    has_record: Callable[[bytes], bool]
+    has_tap_id: Callable[[bytes], bool]
+
+
+def apply_rules(
+    rules: int,
+    transactions: Sequence[Transaction],
+    invalid_ids: Collection[bytes],
+    claims: Iterable[ReimbursementClaim],
+    *,
+    is_revoked: Callable[[int], bool],
+    aborts: Aborts,
+    read: ReadRecords,
+    payouts: tuple[SignedPayout, ...] = (),
+) -> WristbandAccount:
+    """Compute a wristband's account.
+
+    Args:
+        rules: The event's rules version.
+        transactions: All of the wristband's transactions.
+        invalid_ids: The entry id prefixes of those that are untrusted or aborted.
+        claims: The trusted claims of tills and managers that were not aborted.
+        is_revoked: Takes a log number.
+        aborts: Consulted only for adjustments.
+        read: Describes the records that a transaction read and wrote.
+        payouts: The wristband's bank payouts.
+    """
+
+    def link(account: WristbandAccount) -> WristbandAccount:
+        return link_history(account, read) if rules >= RULES_ACCOUNTS else account
+
+    account, claims = link(compute_account(transactions, invalid_ids)), claims_under(rules, claims)
+    if claims and not account.conflicts and not link(compute_account(transactions)).conflicts:
+        claims = [claim for claim in claims if claim.decision]  # Only a manager can dispute a history without forks.
+    if rules >= RULES_CORROBORATION and account.conflicts:
+        vouched = partial(is_vouched_for, guest_records(account, claims), read) if rules >= RULES_ACCOUNTS else None
+        if (remaining := exclude_uncorroborated(account, is_revoked, vouched)) is not account:
+            account = link(remaining)
+    if payouts:
+        account = replace(account, balance_minor=account.balance_minor - paid_out_minor(payouts), payouts=payouts)
+    if adjustments := list(signed_adjustments(claims)):
+        in_suspense = suspense_transactions(account, set(filter(aborts.has_tap, account.uncounted)))
+        account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record, aborts.has_tap_id)
+    if claims:
+        return apply_reimbursements(replace(account, rules=rules), claims)
+    return replace(account, rules=rules) if account.links and rules >= RULES_ADJUSTMENTS else account

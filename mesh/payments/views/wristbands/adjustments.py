@@ -1,0 +1,121 @@
+"""Decide which of a wristband's adjustments are in effect (accounting rules version 5, docs/spec/adjustments.md).
+
+* Among those with one reason and subject, the highest number wins, then the smallest entry id. Two offices therefore
+  post one gap once.
+* One that fills a gap lapses when any tap within that gap arrives, trusted or not, or when its only write turns out to
+  be aborted. What remains of the gap is open again. It also yields to one whose longer gap contains its own.
+* One for an unfinished top-up lapses when the till commits or aborts that tap, and yields to a gap with its top-ups.
+* One that settles an untrusted tap lapses when that tap leaves suspense.
+* The venue bears the debit of either if a till or a manager decides that the taps were not the guest's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
+from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.payments.views.wristbands.history import ReadRecords
+
+
+def latest_adjustments(adjustments: Iterable[SignedAdjustment]) -> list[SignedAdjustment]:
+    """Return those of one wristband that nothing supersedes, including lapsed ones."""
+    latest: dict[tuple[Reason, bytes], SignedAdjustment] = {}
+    for signed in sorted(adjustments, key=_precedence):
+        latest.setdefault((signed.body.reason, signed.body.subject), signed)
+    return list(latest.values())
+
+
+def _precedence(signed: SignedAdjustment) -> tuple[int, int, bytes]:
+    """Of two offices' charges the smaller one wins, so that both of its wristbands agree."""
+    body = signed.body
+    return -body.number, abs(body.wristband_minor) if body.reason is Reason.OWN_PURCHASES else 0, signed.entry_id
+
+
+def apply_adjustments(
+    account: WristbandAccount,
+    adjustments: Iterable[SignedAdjustment],
+    in_suspense: Collection[Transaction],
+    read: ReadRecords,
+    is_given_up: Callable[[bytes], bool],
+    is_tap_aborted: Callable[[bytes], bool],
+) -> WristbandAccount:
+    """Return the account with the adjustments that are in effect. `is_given_up` tests a record for a trusted abort."""
+    writes = [txn for txn in (*account.counted, *account.uncounted) if txn.operation != MOVED_AWAY]
+
+    def has_lapsed(body: ManagerAdjustment) -> bool:
+        if body.gap is None:
+            return body.reason is Reason.UNTRUSTED_TAP and all(txn.written != body.subject for txn in in_suspense)
+        if body.gap == UNFINISHED_TOP_UP:
+            return is_tap_aborted(body.subject) or any(txn.tap_id == body.subject for txn in writes)
+        if body.gap.first_seq == body.gap.last_seq:
+            return is_given_up(body.subject) or any(txn.written == body.subject for txn in writes)
+        return any(body.covers(txn.written, read(txn).seq + 1) for txn in writes)
+
+    current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
+    effective = tuple(one for one in current if not any(_contains(other.body, one.body) for other in current))
+    balance_minor = account.balance_minor + _net_minor(effective)
+    return replace(account, balance_minor=balance_minor, adjustments=effective)
+
+
+def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
+    if inner.gap == UNFINISHED_TOP_UP:
+        return posts_top_up_of(outer, inner.serial)
+    return inner.gap is not None and outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
+
+
+def posts_top_up_of(body: ManagerAdjustment, serial: int | None) -> bool:
+    """Return True if this fills a gap whose records show a top-up at that till."""
+    return body.gap not in {None, UNFINISHED_TOP_UP} and body.serial == serial and body.top_ups_minor > 0
+
+
+def credited_top_ups(account: WristbandAccount) -> dict[bytes, int]:
+    """Return the amounts of the unfinished top-ups that a manager has credited, by tap id."""
+    bodies = (signed.body for signed in account.adjustments)
+    return {one.subject: one.wristband_minor for one in bodies if one.gap == UNFINISHED_TOP_UP and one.wristband_minor}
+
+
+def forgive_disputed(account: WristbandAccount, *, disputes_all_gaps: bool) -> WristbandAccount:
+    """Return the account with no debit for the disputed taps that adjustments post, and in full for the others."""
+    as_signed = {signed.entry_id: signed for signed in signed_adjustments(account.claims)}
+
+    def forgive(signed: SignedAdjustment) -> SignedAdjustment:
+        body = signed.body
+        if (body.posts_taps and body.subject in account.disputed) or (disputes_all_gaps and body.gap is not None):
+            return signed._replace(body=replace(body, wristband_minor=max(0, body.wristband_minor)))
+        return signed
+
+    effective = tuple(forgive(as_signed[signed.entry_id]) for signed in account.adjustments)
+    change_minor = _net_minor(effective) - _net_minor(account.adjustments)
+    return replace(account, balance_minor=account.balance_minor + change_minor, adjustments=effective)
+
+
+def _net_minor(adjustments: Iterable[SignedAdjustment]) -> int:
+    return sum(signed.body.wristband_minor for signed in adjustments)
+
+
+def superseding(account: WristbandAccount, draft: ManagerAdjustment) -> ManagerAdjustment:
+    """Return the draft with a number that supersedes the account's adjustments of the same reason and subject."""
+    earlier = (signed.body for signed in signed_adjustments(account.claims))
+    numbers = (one.number for one in earlier if (one.reason, one.subject) == (draft.reason, draft.subject))
+    return replace(draft, number=max(numbers, default=0) + 1)
+
+
+def expired_minor(account: WristbandAccount) -> int:
+    return -sum(one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.EXPIRY)
+
+
+def settled_records(account: WristbandAccount) -> set[bytes]:
+    """Return the records written by the untrusted taps that a manager has taken out of suspense."""
+    return {one.body.subject for one in account.adjustments if one.body.reason is Reason.UNTRUSTED_TAP}
+
+
+def posted_top_ups_minor(account: WristbandAccount) -> int:
+    """Sum the lost and untrusted top-ups that adjustments have credited."""
+    bodies = [signed.body for signed in account.adjustments]
+    lost = (one.top_ups_minor for one in bodies if one.reason is Reason.MISSING_TAPS)
+    untrusted = (one.wristband_minor for one in bodies if one.reason is Reason.UNTRUSTED_TAP)
+    return sum(max(0, amount_minor) for amount_minor in (*lost, *untrusted))

@@ -1,0 +1,189 @@
+"""Limits on the money that a till (top-up station) may credit and pay out.
+
+A till applies these rules before each tap, and other devices apply them to report a till that exceeded its caps.
+
+* Credits are issues, top-ups, refunds and reissues onto another wristband.
+* Credits and payouts each have a cap per tap, and a cap per device and venue period.
+* A tap belongs to the period in the record that it wrote. Future periods are treated as the current one; otherwise a
+  stolen till could invent any number of periods.
+* Every well-formed tap is included, even if it is no longer valid, so neither a restart nor a second log resets a cap.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Operation, Role
+from mesh.core.tables import Table, Tables
+from mesh.payments.entries.tap_body import TapValues
+from mesh.payments.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue
+from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import PERIOD_AT
+from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.offline_limits import Caps
+
+TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID}
+"""Voids are exempt, because they only return what the same device charged."""
+_MOVES_CASH: Final = TILL_CREDITS | {Operation.PAYOUT}
+
+
+class TillCap(Enum):
+    """A cap on a till. Each value names the field of `Caps` and `TillTotals` to compare."""
+
+    TOP_UP = "top_up_minor"
+    PAYOUT = "payout_minor"
+    TILL_TOP_UPS = "till_top_ups_minor"
+    TILL_PAYOUTS = "till_payouts_minor"
+
+
+@dataclass(frozen=True, slots=True)
+class TillTotals:
+    """One device's credits and payouts in one venue period, in minor units."""
+
+    top_up_minor: int = 0
+    """The largest single credit."""
+    payout_minor: int = 0
+    """The largest single payout."""
+    till_top_ups_minor: int = 0
+    """The sum of all credits."""
+    till_payouts_minor: int = 0
+    """The sum of all payouts."""
+
+    def __add__(self, other: TillTotals) -> TillTotals:
+        return TillTotals(
+            max(self.top_up_minor, other.top_up_minor),
+            max(self.payout_minor, other.payout_minor),
+            self.till_top_ups_minor + other.till_top_ups_minor,
+            self.till_payouts_minor + other.till_payouts_minor,
+        )
+
+    def over(self, caps: Caps) -> list[TillCap]:
+        """Return the caps that these totals exceed."""
+        return [cap for cap in TillCap if getattr(self, cap.value) > getattr(caps, cap.value)]
+
+
+ZERO_TOTALS: Final = TillTotals()
+
+
+def tap_totals(operation: int, amount_minor: int) -> TillTotals:
+    """Return the totals of a single tap: zero for sales, voids and corrections."""
+    if operation in TILL_CREDITS:
+        return TillTotals(top_up_minor=amount_minor, till_top_ups_minor=amount_minor)
+    if operation == Operation.PAYOUT:
+        return TillTotals(payout_minor=amount_minor, till_payouts_minor=amount_minor)
+    return ZERO_TOTALS
+
+
+def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, caps: Caps) -> TillCap | None:
+    """Return the first cap that a tap would exceed, given the till's totals `before` it in the same period."""
+    tap = tap_totals(operation, amount_minor)
+    # Check only the total that this tap raises: a till at its payout cap may still take top-ups, and vice versa.
+    earlier = TillTotals(
+        till_top_ups_minor=before.till_top_ups_minor if tap.top_up_minor else 0,
+        till_payouts_minor=before.till_payouts_minor if tap.payout_minor else 0,
+    )
+    return next(iter((earlier + tap).over(caps)), None)
+
+
+@dataclass(frozen=True, slots=True)
+class CapViolation:
+    """A cap that a till exceeded. `signed_minor` is the amount of its tap, or its total for the period."""
+
+    device: DeviceCertificate
+    cap: TillCap
+    period: int
+    signed_minor: int
+    cap_minor: int
+
+
+_VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
+    TillCap.TOP_UP: "topped up {signed} in one tap, above the cap of {cap}",
+    TillCap.PAYOUT: "paid out {signed} in one tap, above the cap of {cap}",
+    TillCap.TILL_TOP_UPS: "topped up {signed} in period {period}, above the cap of {cap}",
+    TillCap.TILL_PAYOUTS: "paid out {signed} in period {period}, above the cap of {cap}",
+}
+
+
+def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
+    """Describe the violation to an operator, with the recommended action."""
+    signed, cap = currency.format(beyond.signed_minor), currency.format(beyond.cap_minor)
+    name = beyond.device.name
+    violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)
+    return f"{name} {violation}. Count its cash drawer. If the till is missing or stolen: tapmesh venue revoke '{name}'"
+
+
+class TillTotalsView:
+    """Running totals of every till. Folding is idempotent and independent of order."""
+
+    __slots__ = ("_by_log", "_counted", "_totals")
+
+    def __init__(self, tables: Tables | None = None) -> None:
+        tables = tables or Tables()
+        self._by_log: dict[bytes, DeviceCertificate] = {}
+        self._totals: Table[dict[int, list[int]]] = tables.open("till totals", cached=True)
+        """The fields of `TillTotals` by log key and period, as lists so that folding can update them in place."""
+        self._counted: Table[set[bytes]] = tables.open("till taps", decode=set, encode=sorted)
+        """Entry id prefixes of the taps in those totals, in sixteen shards per log."""
+
+    def open_log(self, log_id: bytes, device: DeviceCertificate) -> None:
+        """Register a log's author. Taps of unregistered logs are ignored."""
+        if Role.TILL in device.roles:
+            self._by_log[log_id] = device
+
+    def fold(
+        self, log_id: bytes, ids: Sequence[bytes], taps: Sequence[TapValues | None], found: Sequence[TapValidation]
+    ) -> None:
+        """Add TAP entries, given as parallel sequences of ids, decoded bodies and validation results.
+
+        This is on the replication hot path: a device that is catching up receives 20,000 top-ups per second.
+        """
+        till = self._by_log.get(log_id)
+        if till is None:
+            return
+        periods = self._totals.edit(till.log_key, dict)
+        shards: dict[int, set[bytes]] = {}
+        for identifier, values, result in zip(ids, taps, found, strict=True):
+            if values is None or values[1] not in _MOVES_CASH or type(result) is TapRejection:
+                continue
+            shard, prefix = identifier[0] >> 4, identifier[:HASH_PREFIX_BYTES]
+            if shard not in shards:
+                shards[shard] = self._counted.edit(log_id + bytes([shard]), set)
+            if prefix in shards[shard]:
+                continue
+            shards[shard].add(prefix)
+            operation, amount, period = values[1], values[2], values[4][PERIOD_AT]
+            if type(result) is VoidOrReissue and result.operation not in _MOVES_CASH:
+                continue  # a reissue onto the same wristband
+            totals = periods.get(period)
+            if totals is None:
+                totals = periods[period] = [0, 0, 0, 0]
+            column = 1 if operation == Operation.PAYOUT else 0
+            totals[column] = max(totals[column], amount)
+            totals[column + 2] += amount
+
+    def signed(self, own_logs: Iterable[bytes], period: int) -> Mapping[int, TillTotals]:
+        """Return the totals by period of the device that owns `own_logs`. `period` is the current venue period."""
+        till = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
+        return {} if till is None else self._up_to(till, period)
+
+    def beyond(self, caps: Caps, period: int) -> list[CapViolation]:
+        """Return all cap violations, ordered by device name. `period` is the current venue period."""
+        tills = {till.log_key: till for till in reversed(self._by_log.values())}
+        return [
+            CapViolation(till, cap, of_period, getattr(totals, cap.value), getattr(caps, cap.value))
+            for till in sorted(tills.values(), key=lambda till: (till.name, till.log_key))
+            for of_period, totals in sorted(self._up_to(till, period).items())
+            for cap in totals.over(caps)
+        ]
+
+    def _up_to(self, till: DeviceCertificate, period: int) -> Mapping[int, TillTotals]:
+        """Return a till's totals by period, with later periods merged into `period`."""
+        totals: dict[int, TillTotals] = {}
+        for recorded_period, amounts in (self._totals.get(till.log_key) or {}).items():
+            clamped = min(recorded_period, period)
+            totals[clamped] = totals.get(clamped, ZERO_TOTALS) + TillTotals(*amounts)
+        return totals

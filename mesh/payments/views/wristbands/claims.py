@@ -1,0 +1,68 @@
+"""Convert managers' entries to and from the claims that devices and the ledger store beside a wristband's taps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final, TypeAlias
+
+from mesh.core.kinds import Kind
+from mesh.payments.entries.case_decision import CaseDecision, decode_case_decision, decode_case_ruling
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, decode_manager_adjustment
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_DECISIONS
+from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
+from mesh.payments.views.wristbands.account import (
+    ReimbursementClaim,
+    SignedAdjustment,
+    SignedDecision,
+    SignedTopUpCredit,
+)
+
+_DECISIONS: Final[Mapping[int, Callable[[bytes], CaseDecision]]] = {
+    Kind.CASE_DECISION: decode_case_decision,
+    Kind.CASE_RULING: decode_case_ruling,
+}
+FIRST_RULES: Final[Mapping[int, int]] = {
+    Kind.CASE_DECISION: RULES_DECISIONS,
+    Kind.CASE_RULING: RULES_ACCOUNTS,
+    Kind.TOP_UP_CREDIT: RULES_ACCOUNTS,
+    Kind.MANAGER_ADJUSTMENT: RULES_ADJUSTMENTS,
+}
+"""The first version of the accounting rules that recognises each kind."""
+MANAGER_CLAIM_KINDS: Final = tuple(map(Kind, FIRST_RULES))
+
+ManagerClaim: TypeAlias = CaseDecision | TopUpCredit | ManagerAdjustment
+
+
+def decode_manager_claim(kind: int, body: bytes) -> ManagerClaim:
+    """Decode a body of one of :data:`MANAGER_CLAIM_KINDS`, or raise `PeerError`."""
+    if kind == Kind.MANAGER_ADJUSTMENT:
+        return decode_manager_adjustment(body)
+    return _DECISIONS.get(kind, decode_top_up_credit)(body)
+
+
+def decision_claim(decision: ManagerClaim, entry_id: bytes, log: int, seq: int) -> ReimbursementClaim:
+    if isinstance(decision, CaseDecision):
+        consumed, amount_minor, kind = decision.consumed, decision.amount_minor, decision.kind
+    elif isinstance(decision, TopUpCredit):
+        consumed, amount_minor, kind = b"", decision.amount_minor, Kind.TOP_UP_CREDIT
+    else:
+        consumed, amount_minor, kind = b"", 0, Kind.MANAGER_ADJUSTMENT
+    return ReimbursementClaim(consumed, b"", amount_minor, entry_id, log, seq, decision.encode(), int(kind))
+
+
+def signed_decisions(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedDecision]:
+    for claim in claims:
+        if claim.decision and claim.kind in _DECISIONS:
+            yield SignedDecision(_DECISIONS[claim.kind](claim.decision), claim.entry_id, claim.log, claim.seq)
+
+
+def signed_top_up_credits(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedTopUpCredit]:
+    for claim in claims:
+        if claim.kind == Kind.TOP_UP_CREDIT:
+            yield SignedTopUpCredit(decode_top_up_credit(claim.decision), claim.entry_id, claim.log, claim.seq)
+
+
+def signed_adjustments(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedAdjustment]:
+    for claim in claims:
+        if claim.kind == Kind.MANAGER_ADJUSTMENT:
+            yield SignedAdjustment(decode_manager_adjustment(claim.decision), claim.entry_id, claim.log, claim.seq)

@@ -1,0 +1,121 @@
+"""Reconstruct the amounts of wristband writes whose log entries are missing.
+
+A wristband record has a write counter (`seq`), the balance, and the amount spent since its offline limits were last
+renewed. The totals of a *gap* between two known records therefore follow from the records alone::
+
+    spent = difference of offline_spent        credited = difference of balance + spent
+
+* A gap of one write lies between a record and its parent. Its amount is exact, and protected by the parent hash.
+* A longer gap starts at the nearest known earlier record. Its totals are exact, but the individual amounts, and all
+  writers except the last, are unknown. A dishonest reader can distort such a gap.
+* The amounts are unknown if the offline limits were renewed within a longer gap, or if the records do not form a single
+  chain (a clone, or a dishonest reader).
+* Writes after the last known record leave no gap and cannot be detected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import NO_PARENT, WristbandRecord, is_parent, record_hash
+
+
+class KnownRecord(NamedTuple):
+    """A wristband record that is known to have been written. `hash` is a 16-byte prefix."""
+
+    hash: bytes
+    seq: int
+    balance: int
+    spent: int
+    parent: bytes
+    allowance_seq: int = 1
+    """The seq at which `spent` was last reset; 1 if it never was."""
+
+
+BLANK_WRISTBAND: Final = KnownRecord(bytes(HASH_PREFIX_BYTES), 0, 0, 0, NO_PARENT)
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """Consecutive writes to one wristband, `first_seq` to `last_seq` inclusive, that have no log entries."""
+
+    first_seq: int
+    last_seq: int
+    spent_minor: int | None
+    """None if the records do not determine the amounts. Only the last write is then certain."""
+    credited_minor: int | None
+
+    @property
+    def writes(self) -> int:
+        return self.last_seq - self.first_seq + 1
+
+
+def known_record(record: WristbandRecord) -> KnownRecord:
+    return KnownRecord(
+        record_hash(record.encode())[:HASH_PREFIX_BYTES],
+        record.seq,
+        record.balance,
+        record.offline_spent,
+        record.parent,
+        record.allowance_seq,
+    )
+
+
+def gap_ending_at(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
+    """Return the gap whose last write produced the record `shown`. `known` are the same wristband's known records."""
+    unknown = Gap(shown.seq, shown.seq, None, None)
+    if shown.seq <= BLANK_WRISTBAND.seq:
+        return unknown
+    earlier = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
+    nearest_seq = max(record.seq for record in earlier)
+    nearest = [record for record in earlier if record.seq == nearest_seq]
+    if nearest_seq == shown.seq - 1:
+        nearest = [record for record in nearest if is_parent(shown.parent, record.hash)]
+    elif not _is_linear(known):
+        return unknown
+    if len(nearest) != 1:
+        return unknown
+    (before,) = nearest
+    if shown.seq == before.seq + 1:
+        spent = max(0, before.balance - shown.balance)
+        if shown.spent not in {before.spent + spent, spent}:
+            return unknown
+    else:
+        spent = shown.spent - before.spent
+    credited = shown.balance - before.balance + spent
+    is_spent_comparable = shown.seq == before.seq + 1 or shown.allowance_seq <= max(before.allowance_seq, 1)
+    if spent < 0 or credited < 0 or not is_spent_comparable:
+        return unknown
+    return Gap(before.seq + 1, shown.seq, spent, credited)
+
+
+def balance_fall(shown: KnownRecord, known: Iterable[KnownRecord]) -> int:
+    """Return the net amount by which the balance fell in the gap that ends at `shown`; negative if it rose."""
+    return record_before(shown, known).balance - shown.balance
+
+
+def record_before(shown: KnownRecord, known: Iterable[KnownRecord]) -> KnownRecord:
+    """Return a record's parent or, if that is unknown, the richest of the nearest earlier records."""
+    earlier = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
+    return max(earlier, key=lambda record: (is_parent(shown.parent, record.hash), record.seq, record.balance))
+
+
+def _is_linear(known: Collection[KnownRecord]) -> bool:
+    """Return True if the records have distinct seqs, and consecutive ones are linked by their parent hashes."""
+    by_seq: dict[int, KnownRecord] = {0: BLANK_WRISTBAND}
+    for record in known:
+        if by_seq.setdefault(record.seq, record) != record:
+            return False
+    return all(
+        record.seq - 1 not in by_seq or is_parent(record.parent, by_seq[record.seq - 1].hash)
+        for record in by_seq.values()
+    )
+
+
+def balance_last_seen(known: Collection[KnownRecord]) -> int:
+    """Return the balance of the newest known record (the highest if several tie), or 0 without records."""
+    last_seq = max((record.seq for record in known), default=0)
+    return max((record.balance for record in known if record.seq == last_seq), default=0)

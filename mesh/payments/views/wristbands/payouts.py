@@ -1,0 +1,251 @@
+"""The state of bank payouts and donations (docs/spec/payouts.md). Devices and the ledger share this module.
+
+A payout debits the account, and consumes no wristband record. Its state depends only on the set of entries:
+
+| State | If | Debits the account |
+|---|---|---|
+| returned | a trusted reversal says so | no |
+| cancelled | a trusted reversal withdraws it | no |
+| released | a trusted release lists it, or any release does and it is trusted and not cancelled | yes |
+| cancelled | a trusted reversal says so, and no release lists it | no |
+| pending | it is trusted, and none of the above applies | yes |
+| in doubt | otherwise: a revocation or a fork has made the payout or its release untrusted | no, but it is withheld |
+
+A stolen key must not empty accounts after its revocation, but the bank may have paid an honest payout that the cutoff
+excludes. So the amount in doubt cannot be paid out or reissued until a trusted manager releases or reverses the payout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple
+
+from mesh.core.kinds import Kind
+from mesh.core.tables import Table, Tables
+from mesh.errors import PeerError
+from mesh.payments.entries.bank_payout import (
+    BankPayout,
+    PayoutRelease,
+    ReversalReason,
+    decode_bank_payout,
+    decode_payout_body,
+    decode_payout_release,
+    decode_payout_reversal,
+)
+
+
+class PayoutState(StrEnum):
+    PENDING = "pending"
+    RELEASED = "released"
+    CANCELLED = "cancelled"
+    RETURNED = "returned"
+    IN_DOUBT = "in_doubt"
+
+
+class EntryPosition(NamedTuple):
+    """A local log number, a seq, and the first 16 bytes of the entry's id."""
+
+    log: int
+    seq: int
+    entry_id: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class SignedPayout:
+    body: BankPayout
+    id: bytes
+    log: int
+    seq: int
+    time_ms: int
+    state: PayoutState
+    was_released: bool
+    """True if any release lists it, even an untrusted one."""
+    changed_ms: int
+    """The time of the latest trusted entry about it, or else `time_ms`."""
+
+    @property
+    def debit_minor(self) -> int:
+        return self.body.amount_minor if self.state in {PayoutState.PENDING, PayoutState.RELEASED} else 0
+
+    @property
+    def is_reversed(self) -> bool:
+        return self.state in {PayoutState.CANCELLED, PayoutState.RETURNED}
+
+
+@dataclass(frozen=True, slots=True)
+class SignedRelease:
+    body: PayoutRelease
+    log: int
+    seq: int
+    is_trusted: bool
+
+
+class _Row(NamedTuple):
+    """An entry's body. Under a wristband's key, a release has only the id of the payout that it lists."""
+
+    kind: int
+    log: int
+    seq: int
+    entry_id: bytes
+    time_ms: int
+    data: bytes
+
+
+def _open_rows(tables: Tables, name: str) -> Table[list[_Row]]:
+    return tables.open(name, decode=lambda rows: [_Row(*row) for row in rows])
+
+
+class PayoutsView:
+    """All managers' entries about payouts. They may be added in any order, and more than once.
+
+    `is_enabled` returns False while the event's rules version predates bank payouts. All queries are empty then.
+    """
+
+    def __init__(
+        self, tables: Tables, is_trusted: Callable[[EntryPosition], bool], is_enabled: Callable[[], bool]
+    ) -> None:
+        self._by_wristband = _open_rows(tables, "bank payouts")
+        self._releases = _open_rows(tables, "payout releases")
+        """By run."""
+        self._is_trusted, self._is_enabled = is_trusted, is_enabled
+
+    def add(self, kind: int, body: bytes, position: EntryPosition, time_ms: int) -> list[bytes]:
+        """Add a manager's entry, unless it is malformed. Return the wristbands whose accounts it may change."""
+        try:
+            decoded = decode_payout_body(kind, body)
+        except PeerError:
+            return []
+        row = _Row(int(kind), *position, time_ms, body)
+        if not isinstance(decoded, PayoutRelease):
+            _insert(self._by_wristband, decoded.card, row)
+            return [decoded.card]
+        _insert(self._releases, decoded.run, row)
+        changed = [card for card, _ in decoded.payouts if not self._has_one_trusted_payout(card)]
+        for card, payout_id in decoded.payouts:
+            _insert(self._by_wristband, card, _Row(row.kind, *position, time_ms, payout_id))
+        return changed
+
+    def _has_one_trusted_payout(self, card: bytes) -> bool:
+        """Return True in the usual case, in which a release changes no amount."""
+        rows = self._by_wristband.get(card) or ()
+        return len(rows) == 1 and rows[0].kind == Kind.BANK_PAYOUT and self._trusts(rows[0])
+
+    def __contains__(self, card: bytes) -> bool:
+        return card in self._by_wristband
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._by_wristband
+
+    def wristbands(self) -> list[bytes]:
+        """Return the sorted ids of the wristbands that any of the entries concerns."""
+        return sorted(self._by_wristband)
+
+    def wristbands_of_log(self, log: int) -> list[bytes]:
+        return [card for card, rows in self._by_wristband.items() if any(row.log == log for row in rows)]
+
+    def entry_ids(self, card: bytes) -> list[bytes]:
+        """Return the sorted id prefixes of the entries that concern a wristband, valid or not."""
+        return sorted(row.entry_id for row in self._by_wristband.get(card) or ())
+
+    def positions(self, card: bytes) -> list[EntryPosition]:
+        return [EntryPosition(row.log, row.seq, row.entry_id) for row in self._by_wristband.get(card) or ()]
+
+    def of(self, card: bytes) -> tuple[SignedPayout, ...]:
+        """Return a wristband's payouts in all states, oldest first."""
+        rows = self._by_wristband.get(card)
+        return self._evaluate(rows) if rows and self._is_enabled() else ()
+
+    def all(self) -> Iterator[SignedPayout]:
+        """Yield the payouts of all wristbands and states, by wristband id."""
+        for card in self.wristbands():
+            yield from self.of(card)
+
+    def releases(self, run: bytes) -> list[SignedRelease]:
+        """Return a run's releases, trusted or not, oldest first."""
+        rows = self._releases.get(run) if self._is_enabled() else None
+        return [
+            SignedRelease(decode_payout_release(row.data), row.log, row.seq, self._trusts(row))
+            for row in sorted(rows or (), key=_chronological)
+        ]
+
+    def _trusts(self, row: _Row) -> bool:
+        return self._is_trusted(EntryPosition(row.log, row.seq, row.entry_id))
+
+    def _evaluate(self, rows: Sequence[_Row]) -> tuple[SignedPayout, ...]:
+        released: dict[bytes, bool] = {}
+        reasons: dict[bytes, set[ReversalReason]] = {}
+        changed_ms: dict[bytes, int] = {}
+        rows = sorted(rows, key=_chronological)
+        for row in rows:
+            if row.kind == Kind.PAYOUT_RELEASE:
+                released.setdefault(row.data, False)
+                if self._trusts(row):
+                    released[row.data], changed_ms[row.data] = True, row.time_ms
+            elif row.kind == Kind.PAYOUT_REVERSAL and self._trusts(row):
+                reversal = decode_payout_reversal(row.data)
+                reasons.setdefault(reversal.payout, set()).add(reversal.reason)
+                changed_ms[reversal.payout] = row.time_ms
+        return tuple(
+            SignedPayout(
+                decode_bank_payout(row.data),
+                row.entry_id,
+                row.log,
+                row.seq,
+                row.time_ms,
+                _state(reasons.get(row.entry_id, set()), released.get(row.entry_id), is_trusted=self._trusts(row)),
+                row.entry_id in released,
+                changed_ms.get(row.entry_id, row.time_ms),
+            )
+            for row in rows
+            if row.kind == Kind.BANK_PAYOUT
+        )
+
+
+def _insert(table: Table[list[_Row]], key: bytes, row: _Row) -> None:
+    if row not in (table.get(key) or ()):
+        table.edit(key, list).append(row)
+
+
+def _chronological(row: _Row) -> tuple[int, int, bytes]:
+    return row.time_ms, row.seq, row.entry_id
+
+
+def _state(reasons: set[ReversalReason], is_release_trusted: bool | None, *, is_trusted: bool) -> PayoutState:
+    """Apply the table in the module docstring. `is_release_trusted` is None if no release lists the payout."""
+    if ReversalReason.RETURNED in reasons:
+        return PayoutState.RETURNED
+    if ReversalReason.WITHDRAWN in reasons:
+        return PayoutState.CANCELLED
+    if is_release_trusted:
+        return PayoutState.RELEASED
+    if ReversalReason.CANCELLED in reasons:
+        return PayoutState.CANCELLED if is_release_trusted is None else PayoutState.IN_DOUBT
+    if not is_trusted:
+        return PayoutState.IN_DOUBT
+    return PayoutState.PENDING if is_release_trusted is None else PayoutState.RELEASED
+
+
+def paid_out_minor(payouts: Iterable[SignedPayout]) -> int:
+    """Return the sum of the transfers and donations that debit an account."""
+    return sum(payout.debit_minor for payout in payouts)
+
+
+def in_doubt_minor(payouts: Iterable[SignedPayout]) -> int:
+    return sum(payout.body.amount_minor for payout in payouts if payout.state is PayoutState.IN_DOUBT)
+
+
+def rivals_of(payout: SignedPayout, payouts: Iterable[SignedPayout]) -> list[SignedPayout]:
+    """Return the unreversed payouts of the same account that neither allow for this one, nor are allowed for by it."""
+    return [
+        other
+        for other in payouts
+        if not payout.is_reversed and not other.is_reversed and other.id != payout.id
+        if other.id not in payout.body.earlier and payout.id not in other.body.earlier
+    ]
+
+
+def has_rivals(payouts: Sequence[SignedPayout]) -> bool:
+    return len(payouts) > 1 and any(rivals_of(payout, payouts) for payout in payouts)

@@ -1,0 +1,31 @@
+"""A wristband's balance before and after a manager's decision that is not signed yet."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import cast
+
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.statement import wristband_statement
+from mesh.payments.views.wristbands.witnesses import Wristbands, WristbandSource
+
+
+def preview_balance(source: WristbandSource, card: bytes, drafts: Mapping[bytes, WristbandAccount]) -> tuple[int, int]:
+    """Return the balance now, and with these accounts in place of the current ones."""
+    drafted = source._replace(cards=cast("Wristbands", _DraftedWristbands(source.cards, drafts)))
+    return wristband_statement(source, card).signed_minor, wristband_statement(drafted, card).signed_minor
+
+
+class _DraftedWristbands:
+    def __init__(self, cards: Wristbands, drafts: Mapping[bytes, WristbandAccount]) -> None:
+        self._cards, self._drafts = cards, drafts
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._cards, name)
+
+    def account(self, card: bytes) -> WristbandAccount:
+        return self._drafts.get(card) or self._cards.account(card)
+
+    def predecessors(self, card: bytes) -> list[WristbandAccount]:
+        by_taps = {draft.counted: draft for draft in self._drafts.values()}
+        return [by_taps.get(account.counted, account) for account in self._cards.predecessors(card)]

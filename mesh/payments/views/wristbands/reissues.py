@@ -1,0 +1,139 @@
+"""Detect accounts that were reissued onto more than one new wristband, which blocks all of those wristbands.
+
+Tills in different partitions may each replace the same lost wristband. If they know of different purchases they consume
+different records, so ordinary double-spend detection would miss the duplicated money. A manager can unblock the new
+wristband of one of the reissues.
+
+A second reissue is legitimate if money reached the old account late, such as a top-up from an offline till. Its till
+proves that it knew of the first reissue by consuming :func:`record_after_reissue`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+from struct import Struct
+from typing import Final
+
+from mesh.core.tables import Table
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
+from mesh.payments.views.wristbands.account import ConflictBranches, WristbandAccount
+from mesh.payments.views.wristbands.decisions import unblocking_decisions
+from mesh.payments.views.wristbands.payouts import paid_out_minor
+
+REVIEW_SUBJECT: Final = Struct(">QQ")
+
+
+def record_after_reissue(replaced: bytes) -> bytes:
+    """Return the virtual zero-balance successor of the 42-byte record that a reissue consumed. No chip ever has it."""
+    record = decode_record(replaced[:RECORD_BYTES])
+    parent = parent_field(record.version, record_hash(replaced))
+    return replace(record, balance=0, offline_spent=0, parent=parent).encode()
+
+
+def outgoing_reissues(account: WristbandAccount) -> list[Transaction]:
+    """Return the reissues that moved this account to other wristbands."""
+    return [txn for txn in account.counted if txn.operation == MOVED_AWAY]
+
+
+def find_predecessors(
+    card: bytes,
+    account_of: Callable[[bytes], WristbandAccount],
+    replaces: Mapping[bytes, Collection[bytes]] | Table[set[bytes]],
+) -> Iterator[WristbandAccount]:
+    """Yield the accounts whose money valid reissues have moved to this one, directly or not."""
+    pending, seen = [card], {card}
+    while pending:
+        newer = pending.pop()
+        for old in sorted(set(replaces.get(newer) or ()) - seen):
+            moved_here, account = {txn.entry_id for txn in account_of(newer).counted}, account_of(old)
+            if any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
+                seen.add(old)
+                pending.append(old)
+                yield account
+
+
+def paid_before_reissue_minor(predecessors: Iterable[WristbandAccount]) -> int:
+    """Sum the money that was both paid out and moved on, by an office and a till that did not know of each other."""
+    return sum(max(0, min(disposed_minor(old) - transferred_minor(old), -old.balance_minor)) for old in predecessors)
+
+
+def disposed_minor(account: WristbandAccount) -> int:
+    """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count."""
+    bodies = [] if account.conflicts else [signed.body for signed in account.adjustments]
+    reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES, Reason.DUPLICATE_CREDIT}
+    return paid_out_minor(account.payouts) - sum(min(0, one.wristband_minor) for one in bodies if one.reason in reasons)
+
+
+def charge_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
+    return [signed.body for signed in account.adjustments if signed.body.reason is Reason.OWN_PURCHASES]
+
+
+def transferred_minor(account: WristbandAccount, new: bytes = b"") -> int:
+    """Sum what charges have moved back to this account from the replacement `new`, or from all of them."""
+    return sum(one.wristband_minor for one in charge_adjustments(account) if one.subject.startswith(one.card + new))
+
+
+def latest_review(account: WristbandAccount) -> tuple[int, int] | None:
+    """Return the later or disputed spending that the latest charge included, and the overdraft that its manager saw."""
+    reviews = [(one.number, one.subject) for one in charge_adjustments(account) if one.card not in one.subject]
+    return REVIEW_SUBJECT.unpack(max(reviews)[1]) if reviews else None
+
+
+def reviewed_minor(account: WristbandAccount) -> int | None:
+    return None if (review := latest_review(account)) is None else review[1]
+
+
+def find_duplicate_reissues(
+    card: bytes,
+    account_of: Callable[[bytes], WristbandAccount],
+    replaces: Mapping[bytes, Collection[bytes]] | Table[set[bytes]],
+    after: Mapping[bytes, bytes] | Table[bytes],
+) -> list[tuple[bytes, ConflictBranches]]:
+    """Follow a wristband's reissues backwards, and find the accounts that were also moved elsewhere.
+
+    Args:
+        card: The wristband id to start from.
+        account_of: Returns the account of a wristband id.
+        replaces: The ids of the old wristbands that each new one replaced.
+        after: Maps the hash prefix of a replaced record to that of its :func:`record_after_reissue`.
+
+    Returns:
+        (old wristband id, conflict) pairs. A conflict's `consumed` is empty if the reissues consumed different records.
+    """
+    conflicts: dict[tuple[bytes, bytes], ConflictBranches] = {}
+    pending, seen = [card], {card}
+    while pending:
+        newer = pending.pop()
+        moved_here = {txn.entry_id for txn in account_of(newer).counted}
+        for old in replaces.get(newer) or ():
+            account = account_of(old)
+            if old == card or not any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
+                continue
+            for branches in conflicting_reissues(account, after):
+                kept = {decision.kept for decision in unblocking_decisions(account, branches)}
+                if any(txn.entry_id in moved_here and txn.written not in kept for txn in branches.facts):
+                    conflicts[old, branches.consumed] = branches
+            if old not in seen:
+                seen.add(old)
+                pending.append(old)
+    return [(old, conflicts[old, consumed]) for old, consumed in sorted(conflicts)]
+
+
+def conflicting_reissues(
+    account: WristbandAccount, after: Mapping[bytes, bytes] | Table[bytes]
+) -> list[ConflictBranches]:
+    """Return the groups of reissues that consumed the same record, or were made without knowing of each other."""
+    reissues = outgoing_reissues(account)
+    if len(reissues) < 2:
+        return []
+    conflicts = [
+        branches for branches in account.conflicts if sum(txn.operation == MOVED_AWAY for txn in branches.facts) > 1
+    ]
+    virtual_records = {after[reissue.consumed] for reissue in reissues if reissue.consumed in after}
+    independent = tuple(reissue for reissue in reissues if reissue.consumed not in virtual_records)
+    if len({reissue.consumed for reissue in independent}) > 1:
+        conflicts.append(ConflictBranches(b"", independent, tuple(reissue.amount_minor for reissue in independent)))
+    return conflicts

@@ -1,0 +1,249 @@
+"""Draft a manager's decision about a case, and refuse one that would be useless or could pay twice.
+
+These checks run only at the office, on what it knows. Convergence does not depend on them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
+from mesh.payments.entries.case_decision import CaseAction, CaseDecision
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
+from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.cases import (
+    Branch,
+    CaseSource,
+    DoubleSpendCase,
+    branch_choices,
+    branch_name,
+    read_tap,
+)
+from mesh.payments.views.wristbands.decisions import other_branches, rejected_records
+from mesh.payments.views.wristbands.disputes import disputable_taps
+from mesh.payments.views.wristbands.payouts import paid_out_minor
+from mesh.payments.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
+from mesh.remedies import ChangeLimits, Refusal, Remedy, UseNewestRules, option
+
+
+class CannotResolve(Refusal):
+    """The decision was refused, and nothing was signed."""
+
+    def __init__(self, *reason: str | Remedy) -> None:
+        super().__init__(*reason, ". Nothing was changed")
+
+
+@dataclass(frozen=True, slots=True)
+class DecisionDraft:
+    decision: CaseDecision
+    is_new: bool
+    """False if the same decision is already in effect."""
+    above_cap_minor: int
+    """The spending of the other branches that the cap leaves uncredited."""
+    account: WristbandAccount
+    """The wristband's account once the decision is in effect."""
+
+
+def require_decision_rules(config: VenueConfig, needed: int = RULES_DECISIONS) -> None:
+    if config.rules < needed:
+        raise CannotResolve(
+            f"this event uses version {config.rules} of the accounting rules, and such decisions need version "
+            f"{needed}. Update every reader, gateway and settlement service, then ",
+            UseNewestRules(),
+        )
+
+
+def draft_decision(
+    source: CaseSource,
+    case: DoubleSpendCase,
+    action: CaseAction,
+    kept: Branch | None,
+    config: VenueConfig,
+    disputed: frozenset[bytes] | None = None,
+) -> DecisionDraft:
+    """Return the decision to sign, or raise :class:`CannotResolve`.
+
+    `kept` is the guest's branch. `disputed` names the taps that were someone else's, if a branch has the guest's too.
+    """
+    require_decision_rules(config, RULES_DECISIONS if disputed is None else RULES_ACCOUNTS)
+    case = replace(case, account=replace(case.account, rules=config.rules))
+    previous = _previous_decision(case)
+    has_paid = previous is not None and _has_paid_since(source, case, previous)
+    if action is CaseAction.WRITE_OFF:
+        decision = _write_off(case, previous, config, has_paid=has_paid)
+    elif kept is None:
+        raise CannotResolve("choose the guest's own branch", option(" with --keep"), ": ", branch_choices(case))
+    elif action is CaseAction.CREDIT and kept.is_reissue and case.is_double_reissue:
+        raise CannotResolve(
+            "this account was reissued twice, and a credit would leave the replacements blocked. Unblock one"
+        )
+    else:
+        decision = _credit(case, action, kept, previous, config, disputed)
+    if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
+        raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
+    uncapped = replace(decision, amount_minor=AMOUNT_MINOR_MAX, cap_minor=AMOUNT_MINOR_MAX)
+    is_credit = action is not CaseAction.WRITE_OFF
+    above_cap_minor = max(0, _credit_with(case, uncapped) - _credit_with(case, decision)) if is_credit else 0
+    if action is CaseAction.UNBLOCK and kept is not None:
+        _check_unblock(source, case, kept, decision, above_cap_minor, config)
+    if previous is not None and is_credit:
+        _check_superseding(case, previous, decision, has_paid=has_paid)
+    is_new = previous is None or replace(previous, number=decision.number) != decision
+    return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
+
+
+def _previous_decision(case: DoubleSpendCase) -> CaseDecision | None:
+    decisions = (signed.body for signed in case.account.decisions)
+    return next((decision for decision in decisions if decision.consumed == case.conflict.consumed), None)
+
+
+def _write_off(
+    case: DoubleSpendCase, previous: CaseDecision | None, config: VenueConfig, *, has_paid: bool
+) -> CaseDecision:
+    """Close the case without a credit. An earlier credit stays if the guest has used it."""
+    seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, b""))
+    number = 1 if previous is None else previous.number + 1
+    consumed, cap_minor = case.conflict.consumed, _cap_minor(config)
+    decision = CaseDecision(case.card, consumed, number, CaseAction.WRITE_OFF, b"", 0, 0, cap_minor, seen)
+    if previous is not None and (has_paid or (_has_left_account(case) and _overdraws(case, decision))):
+        seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
+        return replace(previous, number=number, action=CaseAction.WRITE_OFF, seen=seen, own=previous.own & seen)
+    return decision
+
+
+def _credit(
+    case: DoubleSpendCase,
+    action: CaseAction,
+    kept: Branch,
+    previous: CaseDecision | None,
+    config: VenueConfig,
+    named: frozenset[bytes] | None,
+) -> CaseDecision:
+    """Credit the other branches' spending. Unblocking does so too, because the kept copy still shows that money."""
+    others = other_branches(case.account, case.conflict, kept.first_record)
+    own = frozenset() if config.rules < RULES_ACCOUNTS else _own_taps(case, kept, others, named)
+    disputed = [tap for tap in others if tap.operation != MOVED_AWAY and tap.written not in own]
+    if config.rules < RULES_ACCOUNTS:
+        spent_minor = net_debit(disputed)
+    else:  # An upper bound, which holds if a top-up becomes invalid or a missing debit arrives.
+        spent_minor = gross_debit(disputed) if all(tap.is_posted for tap in disputed) else AMOUNT_MINOR_MAX
+    revived_taps = previous.revived_taps if previous is not None and previous.kept == kept.first_record else 0
+    return CaseDecision(
+        case.card,
+        case.conflict.consumed,
+        number=1 if previous is None else previous.number + 1,
+        action=action,
+        kept=kept.first_record,
+        revived_taps=revived_taps or (len(kept.taps) if action is CaseAction.UNBLOCK else 0),
+        amount_minor=max(0, min(spent_minor, cap_left_minor(case.account, case.conflict.consumed, _cap_minor(config)))),
+        cap_minor=_cap_minor(config),
+        seen=frozenset(tap.written for tap in others),
+        own=own,
+    )
+
+
+def _own_taps(
+    case: DoubleSpendCase, kept: Branch, others: Sequence[Transaction], named: frozenset[bytes] | None
+) -> frozenset[bytes]:
+    """Return the guest's taps on the other branches. By default, these are a lost wristband's top-ups."""
+    if named is not None:
+        return frozenset(tap.written for tap in others) - named
+    disputable = disputable_taps(case.account, case.conflict.consumed, others) if kept.is_reissue else others
+    return frozenset(tap.written for tap in set(others) - set(disputable))
+
+
+def _cap_minor(config: VenueConfig) -> int:
+    return min(config.caps.copy_minor, AMOUNT_MINOR_MAX)
+
+
+def _credit_with(case: DoubleSpendCase, decision: CaseDecision) -> int:
+    """Return the sum of the wristband's credits if the decision were in effect."""
+    return sum(credit.amount_minor for credit in preview_decision(case.account, decision).borne)
+
+
+def _check_unblock(
+    source: CaseSource,
+    case: DoubleSpendCase,
+    kept: Branch,
+    decision: CaseDecision,
+    above_cap_minor: int,
+    config: VenueConfig,
+) -> None:
+    if kept.is_reissue and case.is_double_reissue:
+        return  # This unblocks the new wristband that the kept reissue wrote.
+    if case.is_replaced:
+        raise CannotResolve(
+            "this wristband was replaced by a new one, so it cannot be unblocked. Credit it or write it off"
+        )
+    if kept.first_record == case.conflict.consumed or decision.own:
+        raise CannotResolve(
+            "the balance on the guest's wristband has since been spent elsewhere, so it cannot be unblocked. Credit "
+            "it, and reissue it at a till"
+        )
+    others = [signed for signed in case.account.decisions if signed.body.consumed != case.conflict.consumed]
+    if kept.first_record in rejected_records(replace(case.account, decisions=tuple(others))):
+        raise CannotResolve(f"branch {kept.name} belongs to a copy that the decision on another case has rejected")
+    if above_cap_minor:
+        money = config.currency.format
+        raise CannotResolve(
+            f"the other branches spent {money(above_cap_minor)} more than the reimbursement cap of "
+            f"{money(config.caps.copy_minor)}, so the wristband would show more than its real balance. ",
+            ChangeLimits().phrase("Raise the cap with '{} --copy-cap'", "Raise the cap"),
+            ", or credit the case and reissue the wristband at a till",
+        )
+    if (stray := _find_unattributed_tap(source, case)) is not None:
+        raise CannotResolve(
+            f"some taps of this wristband are missing, so a later tap at {source.genesis(stray.log).certificate.name} "
+            "could belong to any copy. Wait until they have synced, or credit the case and reissue the wristband at "
+            "a till"
+        )
+
+
+def _find_unattributed_tap(source: CaseSource, case: DoubleSpendCase) -> Transaction | None:
+    """Find a tap after the double spend that a gap in the history separates from every branch."""
+
+    def record_seq(tap: Transaction) -> int:
+        record = read_tap(source, tap).record
+        return 0 if record is None else record.seq
+
+    written = {BLANK, case.conflict.consumed, *(tap.written for tap in case.account.history)}
+    fork_seq = max(map(record_seq, case.conflict.facts))
+    return next(
+        (tap for tap in case.account.counted if tap.consumed not in written and record_seq(tap) > fork_seq), None
+    )
+
+
+def _check_superseding(
+    case: DoubleSpendCase, previous: CaseDecision, decision: CaseDecision, *, has_paid: bool
+) -> None:
+    if decision.kept != previous.kept and has_paid:
+        raise CannotResolve(
+            f"branch {branch_name(previous.kept)} was unblocked and has been used since. Keeping another branch would "
+            "pay the same money twice"
+        )
+    if (has_paid or _has_left_account(case)) and _overdraws(case, decision):
+        raise CannotResolve("the earlier credit was larger, and the guest has already moved or spent it")
+
+
+def _has_paid_since(source: CaseSource, case: DoubleSpendCase, previous: CaseDecision) -> bool:
+    """Return True if `previous` unblocked a branch that has been used since. A reissue is used on its new wristband."""
+    branch = next((branch for branch in case.branches if branch.first_record == previous.kept), None)
+    if branch is None or not previous.revived_taps:
+        return False
+    if branch.is_reissue:
+        record = branch.taps[0].record
+        return record is None or any(tap.consumed == previous.kept for tap in source.account(record.card).counted)
+    return len(branch.taps) > previous.revived_taps
+
+
+def _has_left_account(case: DoubleSpendCase) -> bool:
+    """Return True if the balance, with any credit, was reissued or paid out."""
+    return case.is_replaced or paid_out_minor(case.account.payouts) > 0
+
+
+def _overdraws(case: DoubleSpendCase, decision: CaseDecision) -> bool:
+    """Return True if the decision would take more from the account than it has."""
+    return preview_decision(case.account, decision).balance_minor < min(0, case.account.balance_minor)

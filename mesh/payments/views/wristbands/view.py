@@ -1,0 +1,465 @@
+"""The incremental view of all wristbands: balances, double spends and blocks.
+
+Accounts (:mod:`mesh.payments.views.wristbands.account`) are computed only on demand. Only the *candidates* that
+:mod:`.views.wristbands.ingest` finds are evaluated for double spends as taps arrive, and again whenever an abort, a
+fork or a revocation changes which taps are valid.
+
+`card` is always an 8-byte wristband id, and a hash prefix is the first 16 bytes of a SHA-256 hash.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Collection, Iterable, KeysView
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from mesh.core.chain import EntryBatch, Genesis
+from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.revocation import RevocationStatement
+from mesh.core.tables import Tables
+from mesh.errors import PeerError
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
+from mesh.payments.entries.sighting import decode_sighting
+from mesh.payments.entries.tap_validation import TapRejection
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash
+from mesh.payments.views.wristbands.account import (
+    ConflictBranches,
+    SignedAdjustment,
+    SignedTopUpCredit,
+    WristbandAccount,
+)
+from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
+from mesh.payments.views.wristbands.claims import decision_claim, decode_manager_claim
+from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
+from mesh.payments.views.wristbands.history import TapRecords
+from mesh.payments.views.wristbands.ingest import TapListener, WristbandIngest
+from mesh.payments.views.wristbands.opened_logs import OpenedLogs
+from mesh.payments.views.wristbands.packed_transactions import PACKED, canonical_form
+from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
+from mesh.payments.views.wristbands.reissues import (
+    find_duplicate_reissues,
+    find_predecessors,
+    paid_before_reissue_minor,
+)
+from mesh.payments.views.wristbands.risk import assess_at_reader
+from mesh.payments.views.wristbands.sightings import SightingsView
+from mesh.payments.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
+from mesh.payments.views.wristbands.state import POSITION, WristbandState
+from mesh.payments.views.wristbands.uncorroborated import uncorroborated_revoked_taps
+from mesh.replication.trust import TrustView
+
+_VOID: Final = int(Operation.VOID)
+
+
+@dataclass(slots=True)
+class InternPool:
+    """Interned data that the views of many simulated devices share to save memory."""
+
+    numbers: dict[bytes, int] = field(default_factory=dict)
+    """Log numbers by log id. They must agree between views for packed transactions to be equal."""
+    known: dict[bytes, bytes] = field(default_factory=dict)
+    """Interned byte strings. Safe to clear at any time."""
+    ordered: dict[bytes, bytes] = field(default_factory=dict)
+    """Cached results of `canonical_form`."""
+
+    def one(self, value: bytes) -> bytes:
+        """Intern `value`."""
+        return self.known.setdefault(value, value)
+
+
+class WristbandsView:
+    """All wristband accounts known to one device. Entries may be folded in any order, and more than once.
+
+    Pass `trust` to share one :class:`TrustView` with other views. If `tables` come from a checkpoint, open all of its
+    logs again before the first query.
+    """
+
+    def __init__(
+        self, trust: TrustView | None = None, sharing: InternPool | None = None, tables: Tables | None = None
+    ) -> None:
+        self.trust = TrustView(tables) if trust is None else trust
+        tables = tables or Tables()
+        self._state = WristbandState(tables)
+        self._logs = OpenedLogs(self._state, self.trust, None if sharing is None else sharing.numbers)
+        self._ingest = WristbandIngest(self._state, self._logs.by_number, None if sharing is None else sharing.one)
+        self.payouts = PayoutsView(
+            tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_BANK_PAYOUTS
+        )
+        self.sightings = SightingsView(
+            tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_ADJUSTMENTS
+        )
+        self._pool = sharing
+        self._account_cache: tuple[tuple[bytes, int, int, int], bytes, WristbandAccount] | None = None
+        """The last computed account with its inputs. A tap queries the same wristband several times."""
+        self._unpacked: tuple[bytes, list[Transaction]] = b"", []
+        """The packed transactions that were last unpacked, and the result."""
+        self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
+        """Entry ids of the conflicts already reported, by wristband id and consumed record."""
+        self.rules: Callable[[], int] = lambda: RULES_INITIAL
+        """Hook that returns the event's accounting rules version (:mod:`.views.membership.rules_version`)."""
+        self.judged: TapListener | None = None
+        """Hook called for each folded batch of taps with the log id, entry ids, bodies and validation results."""
+
+    # -- Folding ---------------------------------------------------------------------------------------------------
+
+    def open_log(self, log_id: bytes, genesis: Genesis) -> None:
+        """Register a log's author. Call this before folding any of its entries."""
+        if log_id not in self._logs.numbers:
+            self._logs.add(log_id, genesis)
+            self.trust.open_log(log_id, genesis.certificate.serial)
+
+    def fold(self, run: EntryBatch) -> list[bytes]:
+        """Add a batch of an opened money log. Return the ids of the wristbands that have a new conflict."""
+        number = self._logs.numbers[run.log_id]
+        version = self.trust.version
+        self.trust.fold(run)
+        to_check = self._ingest.fold(number, run, self.judged)
+        if self.trust.version != version:
+            # A revoked device's log now connects to its cutoff, so entries folded earlier may have become valid.
+            return self._newly_conflicted(to_check + sorted(self._state.candidates))
+        return self._newly_conflicted(to_check) if to_check else []
+
+    def fold_decision(
+        self,
+        log_id: bytes,
+        seq: int,
+        entry_id: bytes,
+        roles: Collection[Role],
+        body: bytes,
+        kind: int = Kind.CASE_DECISION,
+    ) -> None:
+        """Add one of `MANAGER_CLAIM_KINDS` of an opened control log. Ignore it if malformed or not a manager's."""
+        try:
+            decision = decode_manager_claim(kind, body)
+        except PeerError:
+            return
+        if Role.MANAGER in roles:
+            number = self._logs.numbers[log_id]
+            self._ingest.add_claim(decision.card, decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], number, seq))
+
+    def fold_payout(
+        self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes, *, kind: int, time_ms: int
+    ) -> None:
+        """Add an entry about bank payouts of an opened control log. Ignore it if malformed or not a manager's."""
+        if Role.MANAGER in roles:
+            position = EntryPosition(self._logs.numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
+            self.payouts.add(kind, body, position, time_ms)
+            self._state.adjustments += 1
+
+    def fold_sighting(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
+        """Add a SIGHTING of an opened control log. Ignore it if malformed or not a till's."""
+        if Role.TILL in roles:
+            position = EntryPosition(self._logs.numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
+            with suppress(PeerError):
+                self.sightings.add(decode_sighting(body), position)
+
+    def _newly_conflicted(self, cards: Iterable[bytes]) -> list[bytes]:
+        return [card for card in dict.fromkeys(cards) if self._note_new_conflicts(card)]
+
+    def _note_new_conflicts(self, card: bytes) -> bool:
+        """Mark the wristband's conflicts as reported, and return True if any of them is new.
+
+        A conflict is new unless two of its taps were already reported. So a resolved conflict does not hide a later
+        one, while a conflict that gains a tap, or disappears and returns, is not reported twice.
+        """
+        is_new = False
+        for branches in blocking_conflicts(self.account(card)):
+            reported = self._reported.setdefault((card, branches.consumed), set())
+            taps = {txn.entry_id for txn in branches.facts}
+            is_new |= len(taps & reported) <= 1
+            reported |= taps
+        return is_new
+
+    def contest(self, log_id: bytes, from_seq: int) -> list[bytes]:
+        """Distrust a log from `from_seq` on, after a fork or a bad signature. The bound can only decrease.
+
+        Return the wristbands that have a new conflict, which happens if a distrusted tap was shadowing a duplicate.
+        """
+        self.trust.contest(log_id, from_seq)
+        return self.look_again()
+
+    def revoke(self, statement: RevocationStatement) -> list[bytes]:
+        """Apply a verified revocation or a changed cutoff. Return the wristbands that have a new conflict."""
+        self.trust.revoke(statement)
+        return self.look_again()
+
+    def forget_reports(self) -> None:
+        """Treat all conflicts as unreported. Call this after replaying the logs at start-up, when nobody listens."""
+        self._reported.clear()
+
+    def look_again(self) -> list[bytes]:
+        """Re-evaluate all candidates after a change of trust or rules. Return the wristbands with a new conflict."""
+        return self._newly_conflicted(sorted(self._state.candidates))
+
+    # -- Queries ---------------------------------------------------------------------------------------------------
+
+    def cards(self) -> KeysView[bytes]:
+        """Return the ids of all wristbands with at least one well-formed tap."""
+        return KeysView(self._state.packed)
+
+    def known_cards(self) -> set[bytes]:
+        """Like :meth:`cards`, but include the wristbands whose taps are all lost, if a till has read them."""
+        return {*self._state.packed, *self.sightings.cards()}
+
+    def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
+        """Return each well-formed transaction of a wristband, valid or not, with the record that it wrote.
+
+        For an outgoing reissue (`MOVED_AWAY`), that record belongs to the new wristband.
+        """
+        written = [values[7] for values in PACKED.iter_unpack(self._state.packed.get(card) or b"")]
+        return list(zip(self._transactions(card), written, strict=True))
+
+    def time_ms(self, card: bytes, txn: Transaction) -> int:
+        """Return the time of one of a wristband's transactions, by its author's clock."""
+        return next(int(row[-1]) for row in PACKED.iter_unpack(self._state.packed[card]) if row[2] == txn.entry_id)
+
+    def trusted_records(self, card: bytes) -> set[bytes]:
+        """Return the records that trusted entries wrote to a wristband, including those of aborted taps."""
+        taps = self.taps(card)
+        return {written for txn, written in taps if txn.operation != MOVED_AWAY and not self._logs.is_untrusted(txn)}
+
+    def seen_records(self, card: bytes) -> list[bytes]:
+        """Return the records that tills have logged, with their signatures or MACs, if no trusted entry wrote them."""
+        seen = self.sightings.records(card)
+        written = self.trusted_records(card) if seen else ()
+        return [sealed for sealed in seen if sealed[:RECORD_BYTES] not in written]
+
+    def was_read(self, card: bytes, digest: bytes) -> bool:
+        """Return True if a valid tap or a till has read the record with this hash, or one that directly follows it."""
+        stored, counted = self._state.packed.get(card) or b"", self.account(card).counted
+        read = [(txn.consumed, _read_records(stored, txn).parent) for txn in counted]
+        read += [(record_hash(one), decode_record(one[:RECORD_BYTES]).parent) for one in self.sightings.records(card)]
+        return any(digest.startswith(record) or is_parent(parent, digest) for record, parent in read)
+
+    def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
+        """Return the ids of the old wristbands that a well-formed reissue, valid or not, moved onto this one."""
+        return frozenset(self._state.replaces.get(card) or ())
+
+    def log_ids(self) -> dict[int, bytes]:
+        """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""
+        return {number: log.log_id for number, log in self._logs.by_number.items()}
+
+    def digest(self) -> bytes:
+        """Return a SHA-256 digest of all transactions, claims and payouts, valid or not, for comparing replicas."""
+        digest = hashlib.sha256()
+        cache = {} if self._pool is None else self._pool.ordered
+        ids = {number.to_bytes(4, "big"): log.log_id for number, log in self._logs.by_number.items()}
+        for card in sorted(self._state.packed):
+            stored = self._state.packed[card]
+            canonical = cache.get(stored)
+            if canonical is None:
+                canonical = cache[stored] = canonical_form(stored, ids)
+            digest.update(card + len(canonical).to_bytes(4, "big") + canonical)
+        for card in sorted(self._state.claims):
+            digest.update(card + b"".join(sorted(claim.entry_id for claim in self._state.claims[card])))
+        for card in self.payouts.wristbands():
+            digest.update(card + b"".join(self.payouts.entry_ids(card)))
+        return digest.digest()
+
+    def account(self, card: bytes) -> WristbandAccount:
+        """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
+        stored = self._state.packed.get(card) or b""
+        rules = self.rules()
+        cache_key = (card, self.trust.version, self._state.adjustments, rules)
+        if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] == stored:
+            return self._account_cache[2]
+        transactions = self._transactions(card)
+        claims = filter(self._logs.is_claim_valid, self._state.claims.get(card) or ())
+        invalid_ids, read = self._logs.invalid_ids(transactions), partial(_read_records, stored)
+        account = apply_rules(
+            rules,
+            transactions,
+            invalid_ids,
+            claims,
+            is_revoked=self._logs.is_revoked,
+            aborts=Aborts(self.is_aborted, lambda record: bool(self.given_up_by(record)), self.is_tap_aborted),
+            read=read,
+            payouts=self.payouts.of(card),
+        )
+        self._account_cache = cache_key, stored, account
+        return account
+
+    def adjustments(self) -> list[SignedAdjustment]:
+        """Return all adjustments in effect, including those that name no wristband."""
+        return [signed for card in sorted(self._state.claims) for signed in self.account(card).adjustments]
+
+    def top_up_credits(self) -> list[tuple[SignedTopUpCredit, int]]:
+        """Return the top-up credits that nothing supersedes, each with the amount that it still grants."""
+        return [
+            (signed, sum(one.amount_minor for one in account.borne if one.entry_id == signed.entry_id))
+            for account in map(self.account, sorted(self._state.claims))
+            for signed in account.top_up_credits
+        ]
+
+    def _requires_corroboration(self) -> bool:
+        """Return True if the rules of :mod:`.views.wristbands.uncorroborated` are enabled and could matter."""
+        return bool(self.trust.revocations) and self.rules() >= RULES_CORROBORATION
+
+    def _transactions(self, card: bytes) -> list[Transaction]:
+        stored, (packed, transactions) = self._state.packed.get(card) or b"", self._unpacked
+        if stored != packed:
+            transactions = [self._unpack(values) for values in PACKED.iter_unpack(stored)]
+            self._unpacked = stored, transactions
+        return [
+            txn._replace(voided=self._state.voided[txn.entry_id]) if txn.operation == _VOID else txn
+            for txn in transactions
+        ]
+
+    def conflicts(self, card: bytes) -> tuple[Conflict, ...]:
+        """Return the provable conflicts that block a wristband. :meth:`standing` adds those that have no proof."""
+        return tuple(
+            self._conflict(old, provable)
+            for old, branches in self._blocking(card, self.account(card))
+            if (provable := _provable_part(branches))
+        )
+
+    def _blocking(self, card: bytes, account: WristbandAccount) -> list[tuple[bytes, ConflictBranches]]:
+        """Return the wristband's blocking conflicts, and the duplicate reissues of any account moved onto it."""
+        return [(card, branches) for branches in blocking_conflicts(account)] + self.duplicate_reissues(card)
+
+    def duplicate_reissues(self, card: bytes) -> list[tuple[bytes, ConflictBranches]]:
+        """Return the accounts that were moved both onto this wristband and elsewhere, each with its conflict."""
+        if card not in self._state.replaces:
+            return []
+        return find_duplicate_reissues(card, self.account, self._state.replaces, self._state.virtual_records)
+
+    def predecessors(self, card: bytes) -> list[WristbandAccount]:
+        """Return the accounts whose money valid reissues have moved to this wristband, directly or not."""
+        return list(find_predecessors(card, self.account, self._state.replaces))
+
+    def all_conflicts(self) -> list[Conflict]:
+        """Return the venue's conflicts, including those that a manager unblocked, ordered by wristband id."""
+        cards = self.conflict_candidates()
+        return [self._conflict(card, branches) for card in cards for branches in self.account(card).conflicts]
+
+    def conflict_candidates(self) -> list[bytes]:
+        """Return the sorted ids of the wristbands that may have a conflict."""
+        return sorted({*self._state.candidates, *self._state.claims})
+
+    def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:
+        """Check a presented record, given by its hash and `parent` field, against the wristband's known history.
+
+        `tap_id` is the caller's tap in progress. Its writes are ignored, so that a retry does not look like a clone.
+        """
+        account = self.account(card)
+        presented = record_hash[:16]
+        uncorroborated = (
+            uncorroborated_revoked_taps(account.history, self._logs.is_revoked)
+            if self._requires_corroboration()
+            else ()
+        )
+        others = [txn for txn in account.history if txn.tap_id != tap_id and txn not in uncorroborated]
+        consumed_by = next((txn for txn in others if txn.consumed == presented), None)
+        moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
+        is_rejected = False
+        if account.decisions:
+            rejected = rejected_records(account)
+            is_rejected = presented in rejected or any(is_parent(parent, record) for record in rejected)
+            others = [txn for txn in others if txn.written not in rejected]
+        sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
+        conflicts = tuple(self._conflict(old, branches) for old, branches in self._blocking(card, account))
+        predecessors = self.predecessors(card)
+        is_predecessor_paid_out = paid_before_reissue_minor(predecessors) > 0
+        return WristbandStanding(
+            status=WristbandStatus.HELD if conflicts else WristbandStatus.OPEN,
+            conflicts=conflicts,
+            consumed_by=None if consumed_by is None else self.ref(card, consumed_by),
+            sibling=None if sibling is None else self.ref(card, sibling),
+            replaced_by=None if moved is None else self.ref(card, moved),
+            is_rejected_copy=is_rejected,
+            is_paid_out=is_predecessor_paid_out or paid_out_minor(account.payouts) > 0,
+            is_predecessor_paid_out=is_predecessor_paid_out,
+            in_doubt_minor=sum(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
+            at_risk_minor=sum(risk.at_risk_minor for risk in assess_at_reader(account).values()) if conflicts else 0,
+        )
+
+    def refused(self) -> dict[tuple[bytes, int], TapRejection]:
+        """Return the reason for each rejected money entry, by log id and seq."""
+        positions = ((POSITION.unpack(position), reason) for position, reason in self._state.rejected.items())
+        return {(self._logs.by_number[number].log_id, seq): reason for (number, seq), reason in positions}
+
+    def writes(self, card: bytes, record_hash: bytes) -> bool:
+        """Return True if a valid tap wrote the record with this hash."""
+        return self.writer_of(card, record_hash) is not None
+
+    def writer_of(self, card: bytes, record_hash: bytes) -> tuple[bytes, int] | None:
+        """Return the log id and seq of the valid tap that wrote the record with this hash, or None."""
+        written = record_hash[:HASH_PREFIX_BYTES]
+        writer = next((txn for txn in self.account(card).counted if txn.written == written), None)
+        return None if writer is None else (self._logs.by_number[writer.log].log_id, writer.seq)
+
+    def writers(self, card: bytes) -> set[bytes]:
+        """Return the ids of the logs that contain taps of this wristband."""
+        return {self._logs.by_number[txn.log].log_id for txn, _ in self.taps(card)}
+
+    def given_up_by(self, written: bytes) -> frozenset[bytes]:
+        """Return the log keys of the devices whose trusted aborts name the record with the hash prefix `written`."""
+        aborts = self._state.aborts_by_record.get(written) or ()
+        return frozenset(
+            self._logs.by_number[abort.log].author.log_key for abort in aborts if not self._logs.is_untrusted(abort)
+        )
+
+    def aborting_keys(self, written: bytes) -> set[bytes]:
+        """Like :meth:`given_up_by`, but include untrusted aborts."""
+        return {self._logs.by_number[one.log].author.log_key for one in self._state.aborts_by_record.get(written) or ()}
+
+    def is_parent_aborted(self, parent: bytes) -> bool:
+        """Return True if a trusted abort names the record that a `parent` field refers to. This scans all aborts."""
+        return any(is_parent(parent, record) and self.given_up_by(record) for record in self._state.aborts_by_record)
+
+    def is_tap_aborted(self, tap_id: bytes) -> bool:
+        """Return True if a trusted abort names this tap id, which need not have an entry."""
+        return not all(map(self._logs.is_untrusted, self._state.aborts_by_tap.get(tap_id) or ()))
+
+    def has_aborted_credit(self, card: bytes) -> bool:
+        """Return True if a trusted device aborted a torn credit of this wristband, which a copy may still show."""
+        return not all(map(self._logs.is_untrusted, self._state.aborted_credits.get(card) or ()))
+
+    def counted(self) -> set[Transaction]:
+        """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""
+        return {txn for card in self._state.packed for txn in self.account(card).counted}
+
+    def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes, bytes, int]) -> Transaction:
+        consumed, tap_id, entry_id, log, seq, amount, operation, written, _, _ = packed
+        written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
+        author = self._logs.by_number[log].author.key_id
+        return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
+
+    def is_aborted(self, txn: Transaction) -> bool:
+        return self._logs.has_abort(txn.tap_id, txn)
+
+    def _conflict(self, card: bytes, branches: ConflictBranches) -> Conflict:
+        taps = tuple(self.ref(card, txn) for txn in branches.facts)
+        return Conflict(card, branches.consumed, taps, branches.at_risk_minor)
+
+    def ref(self, card: bytes, fact: Transaction) -> TapRef:
+        """Convert a transaction into a reference that is meaningful outside this view."""
+        return TapRef(
+            self._logs.by_number[fact.log].log_id,
+            fact.seq,
+            fact.tap_id,
+            card,
+            fact.named_operation,
+            fact.amount_minor,
+            fact.consumed,
+            fact.written,
+        )
+
+
+def _read_records(stored: bytes, txn: Transaction) -> TapRecords:
+    *_, written, parent, _ = next(row for row in PACKED.iter_unpack(stored) if row[2] == txn.entry_id)
+    record = decode_record(written)
+    return TapRecords(record.seq - 1, parent, record.allowance_seq)
+
+
+def _provable_part(branches: ConflictBranches) -> ConflictBranches | None:
+    """Return the branches that start with a valid tap, if two or more consumed the same record."""
+    valid = [index for index, first in enumerate(branches.facts) if first.is_posted]
+    if len(valid) < 2 or not branches.consumed:
+        return None
+    facts, totals = (tuple(branches.facts[i] for i in valid), tuple(branches.totals_minor[i] for i in valid))
+    return ConflictBranches(branches.consumed, facts, totals)

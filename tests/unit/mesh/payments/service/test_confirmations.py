@@ -1,0 +1,42 @@
+"""The confirmations of a real device, on a virtual clock."""
+
+from types import SimpleNamespace
+
+import trio
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.running.device import open_device
+from mesh.payments.service.confirmations import run_confirmations
+from tests.support.devices.checkpoints import run_virtually, runtime
+from tests.support.factory import Venue
+
+VENUE = Venue()
+BAR, PEER, LAGGING, STOLEN = (VENUE.device(name, Role.READER) for name in ("bar", "peer", "lagging", "stolen"))
+
+
+def test_device_confirms_once_for_itself_and_for_each_peer_that_is_in_sync(tmp_path):
+    def unconfirmed(device):
+        names = {key_id(bar.certificate.log_key): bar.certificate.name for bar in (BAR, PEER, LAGGING)}
+        (update,) = device.views.urgent_updates.all()
+        return [names[bar] for bar in device.views.confirmations.unconfirmed({update.id}, names)]
+
+    async def scenario():
+        directory = BAR.write_directory(tmp_path / "bar")
+        async with open_device(directory, surroundings=runtime(10**6)) as device, trio.open_nursery() as tasks:
+            peers = [SimpleNamespace(peer=bar.certificate, in_step=bar is PEER) for bar in (PEER, LAGGING)]
+            device.node.status = lambda now_s: SimpleNamespace(peers=peers)
+            tasks.start_soon(run_confirmations, device)
+            await trio.sleep(10)
+            assert device.entries_held == 0
+            await device.append(Lane.CONTROL, Kind.REVOCATION, VENUE.revocation(STOLEN))
+            await trio.sleep(5)
+            assert unconfirmed(device) == ["lagging"]
+            entries, peers[1].in_step = device.entries_held, True
+            await trio.sleep(60)
+            assert (unconfirmed(device), device.entries_held) == ([], entries + 1)
+            tasks.cancel_scope.cancel()
+        async with open_device(directory, surroundings=runtime(10**6)) as restarted:
+            assert unconfirmed(restarted) == []
+
+    run_virtually(scenario)

@@ -1,0 +1,89 @@
+"""The heartbeats of a real device, on a virtual clock."""
+
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import trio
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.payments.entries.end import EndBody
+from mesh.payments.entries.heartbeat import ContactType, UplinkState
+from mesh.payments.running.device import open_device
+from mesh.payments.service.heartbeats import HeartbeatWriter
+from mesh.replication.events import InSync, PeerReady
+from tests.support.devices.checkpoints import run_virtually, runtime
+from tests.support.factory import Venue
+
+VENUE = Venue()
+BAR, PEER = VENUE.device("bar A", Role.READER), VENUE.device("bar B", Role.READER)
+
+
+@asynccontextmanager
+async def beating(directory):
+    async with (
+        open_device(directory, zone="north", surroundings=runtime(10**6)) as device,
+        trio.open_nursery() as tasks,
+    ):
+        tasks.start_soon(HeartbeatWriter(device).run)
+        yield device
+        tasks.cancel_scope.cancel()
+
+
+def newest(device):
+    return next((log.newest for log in device.views.heartbeats.logs()), None)
+
+
+def test_failed_uplink_lost_peer_and_phone_are_reported_before_the_next_heartbeat_is_due(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            for number in range(200):
+                device.devices.add(VENUE.device(f"other {number}", Role.READER).certificate)
+            device.uplinks.append(uplink := SimpleNamespace(reached=True, remaining=lambda: 4))
+            await device.append(Lane.MONEY, Kind.SALE, b"")
+            await trio.sleep(100)
+            assert newest(device).next_s == 80
+            assert newest(device).uplink == UplinkState(None, 4)
+            uplink.reached = False
+            await trio.sleep(6)
+            assert newest(device).uplink == UplinkState(3, 4)
+            device.neighbours.on_link_ended(PEER.certificate, trio.current_time(), has_failed=True)
+            await trio.sleep(6)
+            assert [contact.type for contact in newest(device).contacts] == [ContactType.LOST]
+            await trio.sleep(160)
+            for new_heartbeats in (1, 0):
+                before = device.entries_held
+                device.neighbours.on_phone(bytes(8), trio.current_time())
+                await trio.sleep(1)
+                assert device.entries_held - before == new_heartbeats, "a phone that stays gets only one"
+
+    run_virtually(scenario)
+
+
+def test_heartbeats_do_not_reopen_a_closed_bar(tmp_path):
+    async def scenario():
+        directory = BAR.write_directory(tmp_path / "bar")
+        async with beating(directory) as device:
+            await device.append(Lane.CONTROL, Kind.END, EndBody(None, ()).encode())
+            await trio.sleep(6)
+            assert newest(device) is not None
+            assert device.views.ends.ended(device.trust.counts)
+        async with beating(directory) as replica:
+            await trio.sleep(30)
+            assert replica.views.ends.ended(replica.trust.counts)
+
+    run_virtually(scenario)
+
+
+def test_heartbeats_do_not_repeat_the_notice_that_a_peer_is_in_sync(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            notices = device.subscribe()
+            device._apply_effect(PeerReady(1, PEER.certificate))
+            counts = []
+            for lane in (Lane.CONTROL, Lane.TELEMETRY, Lane.MONEY):
+                await device.open_lane(lane)
+                device._apply_effect(InSync(1))
+                counts.append(notices.statistics().current_buffer_used)
+            assert counts == [2, 2, 3]
+
+    run_virtually(scenario)

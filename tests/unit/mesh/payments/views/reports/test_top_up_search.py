@@ -1,0 +1,104 @@
+"""The search for top-ups by till, amount and time."""
+
+from datetime import datetime, time, timedelta, timezone
+
+import pytest
+
+from mesh.core.kinds import Kind, Operation, Role
+from mesh.payments.entries.adjustment import Adjustment
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.views.reports.top_up_search import TopUpIndex, TopUpQuery, find_top_ups
+from tests.support.factory import LogWriter, Wristband
+from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
+from tests.support.night.logs import HeldLogs
+
+ZONE = timezone(timedelta(hours=2))
+TOP_UPS = {
+    "early": ("Till", 2000, "2031-07-04 23:40"),
+    "before midnight": ("Till", 2000, "2031-07-04 23:55"),
+    "after midnight": ("Café", 2000, "2031-07-05 00:03"),
+    "next day": ("Till", 5000, "2031-07-06 00:10"),
+    "clock set back": ("Till", 5000, "2031-07-04 23:58"),
+}
+BANDS = {name: Wristband(VENUE, number) for number, name in enumerate(TOP_UPS)}
+
+
+@pytest.fixture(scope="module")
+def replica():
+    logs = {"Till": LogWriter(TILL), "Café": LogWriter(VENUE.device("Café", Role.TILL, Role.READER))}
+    for name, (till, amount_minor, when) in TOP_UPS.items():
+        logs[till].time_ms = round(datetime.fromisoformat(when).replace(tzinfo=ZONE).timestamp() * 1000)
+        BANDS[name].issue(logs[till], amount_minor)
+        BANDS[name].sell(logs["Café"], 2000)
+        BANDS[name].tap(logs[till], Operation.REFUND, 2000)
+    return Replica(list(logs.values()))
+
+
+@pytest.mark.parametrize(
+    ("facts", "expected"),
+    [
+        ({"amount_minor": 2000}, ["after midnight", "before midnight", "early"]),
+        ({"till": "CAFÉ"}, ["after midnight"]),
+        ({"at": time(0, 0)}, ["clock set back", "after midnight", "before midnight", "next day"]),
+        ({"at": time(0, 0), "within_minutes": 2}, ["clock set back"]),
+        ({"at": datetime.fromisoformat("2031-07-06"), "till": "Till"}, ["next day"]),
+        ({"at": time(23, 50), "till": "Till", "amount_minor": 2000}, ["before midnight", "early"]),
+        ({"amount_minor": 2001}, []),
+    ],
+)
+def test_best_matches_come_first(replica, facts, expected):
+    query = TopUpQuery(**facts, zone=ZONE)
+    assert [match.card for match in find_top_ups(replica, query).best] == [BANDS[name].card for name in expected]
+    assert find_top_ups(replica, query, limit=1).has_more == (len(expected) > 1)
+
+
+def test_cancelled_top_up_is_marked_and_malformed_entries_are_skipped():
+    till, band = LogWriter(TILL), Wristband(VENUE, 9)
+    first = band.issue(till, 500)
+    cancelled = band.top_up(till, 500)
+    till.abort(cancelled.tap_id, cancelled.written)
+    for body in (b"", first.encode()[:30]):
+        till.append(Kind.TAP, body)
+    replica = Replica([till])
+    assert [match.is_valid for match in find_top_ups(replica, TopUpQuery(amount_minor=500)).best] == [False, True]
+
+
+def test_impossible_time_matches_no_time_of_day():
+    till = LogWriter(TILL)
+    till.time_ms = 2**52
+    Wristband(VENUE, 9).issue(till, 500)
+    assert not find_top_ups(Replica([till]), TopUpQuery(at=time(12), within_minutes=720)).best
+
+
+def test_logs_of_bars_are_not_read():
+    till, bar, band = LogWriter(TILL), LogWriter(BARS[0]), Wristband(VENUE, 9)
+    band.issue(till, 500)
+    band.sell(bar, 500)
+    replica = Replica([till, bar])
+    bar.entries = None
+    assert len(find_top_ups(replica, TopUpQuery(amount_minor=500)).best) == 1
+
+
+def test_corrected_top_up_is_found_once_by_its_first_and_its_final_amount():
+    till, band = LogWriter(TILL), Wristband(VENUE, 9)
+    first = band.issue(till, 500)
+    for operation, change_minor, corrected_minor in ((Operation.PAYOUT, 450, 50), (Operation.TOP_UP, 20, 70)):
+        till.append(Kind.ADJUSTMENT, Adjustment(first.tap_id, corrected_minor).encode())
+        till.append(Kind.SUPPLEMENT, Supplement(0).encode())
+        band.tap(till, operation, change_minor)
+    replica = Replica([till])
+    for amount_minor, expected in ((None, [(500, 70)]), (500, [(500, 70)]), (70, [(500, 70)]), (50, []), (20, [])):
+        matches = find_top_ups(replica, TopUpQuery(amount_minor=amount_minor)).best
+        assert [(match.amount_minor, match.corrected_minor) for match in matches] == expected
+
+
+def test_index_reads_only_new_entries():
+    till, index = LogWriter(TILL), TopUpIndex()
+    for number in range(5):
+        Wristband(VENUE, number).issue(till, 500)
+    index.update(HeldLogs(VENUE, [till]))
+    Wristband(VENUE, 9).issue(till, 700)
+    held = HeldLogs(VENUE, [till])
+    index.update(held)
+    assert held.entries_read == 1
+    assert find_top_ups(held, TopUpQuery(), index=index) == find_top_ups(held, TopUpQuery())
