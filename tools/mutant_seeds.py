@@ -10,14 +10,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from mesh.testing.command.packaged import find_scenario
-from mesh.testing.people import search as people
-from mesh.testing.people.books import search as books
-from mesh.testing.people.nights import search as nights
-from mesh.testing.people.payouts import search as payouts
-from mesh.testing.people.tickets import search as tickets
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault
-from mesh.testing.shell.run import run_shell
+from tests.simulators.people import search as people
+from tests.simulators.people.books import search as books
+from tests.simulators.people.nights import search as nights
+from tests.simulators.people.payouts import search as payouts
+from tests.simulators.people.tickets import search as tickets
+from tests.simulators.shell.run import run_shell
 from tools.mutant_verdict import Verdict, judge, leaves
 
 INJECTIONS = 2

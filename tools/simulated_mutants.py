@@ -10,7 +10,7 @@ A mutant's header (see tools/mutants.py) names the scenario that detects it, or 
 
     Simulator: one-bar                     # a packaged scenario
     Simulator: two-zones, swindler         # plus an adversary, or a fault that is injected twice
-    Simulator: shell                       # the production I/O layer (mesh.testing.shell.run)
+    Simulator: shell                       # the production I/O layer (tests.simulators.shell.run)
     Simulator: shell, disk_fails           # plus a keyword option of `run_shell`
     Simulator: people                      # the check that follows people, whose seeds are short: up to 1,000
     Simulator: nights                      # the same, through several evenings

@@ -1,7 +1,7 @@
 """A real reader on a simulated disk, across power cuts. A "life" is one process lifetime.
 
 `open_device`, the journal, the tap loop and the chip profile are production code. The chip, disk, power and time are
-simulated (:mod:`mesh.testing.shell.machine`).
+simulated (:mod:`tests.simulators.shell.machine`).
 """
 
 from __future__ import annotations
@@ -20,8 +20,6 @@ from mesh.errors import StorageError
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.disk import Disk, DiskVfs, Image
-from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
-from mesh.testing.shell.machine import SimMachine
 from mesh.testing.virtual.authority import VenueAuthority
 from mesh.testing.virtual.trace import Trace
 from reader.chips.image import blank_image
@@ -34,6 +32,8 @@ from reader.program.tap_loop import TapLoop
 from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Screen
 from reader.tap.venue_views import VenueViews
+from tests.simulators.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
+from tests.simulators.shell.machine import SimMachine
 
 START_MINOR: Final = 2_000
 """The wristband's initial balance."""

@@ -21,14 +21,14 @@ from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.disk import Disk, Error, Failure, Fate, Image
 from mesh.testing.medium import Medium
-from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
-from mesh.testing.shell.invariants import read_all_logs
 from reader.card import ValidWristband, next_record, read_card, seal
 from reader.chips.profile import ChipProfile, WristbandContext
 from reader.orders.intent import OpenIntent
 from reader.tap.commands import NewOrder
 from reader.tap.events import Amber, Cancel, Green, NotServed, Screen, Served, TapNotice
 from tests.crash.bar_lives import AWAY_S, CARD_ID_KEY, CARD_MAC_KEY, EVENT, START_MINOR, Bar, InitialState, Life
+from tests.simulators.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
+from tests.simulators.shell.invariants import read_all_logs
 from tests.support.factory import NO_DOCUMENT, LogWriter
 
 SALE_MINOR: Final = 650

@@ -11,14 +11,14 @@ import trio
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.testing.disk import Disk, DiskVfs, Fate
-from mesh.testing.shell.checkout import EmulatedWristband
-from mesh.testing.shell.split_payments import POLL_S, SimCashier
 from reader.chips.timing import Chip
 from reader.payments.handler import Pay
 from reader.tap.commands import NewOrder
 from reader.tap.events import CardCharged, CardNotCharged, Green
 from reader.tap.phases import ConfirmingCharge
 from tests.crash.bar_lives import CARD_ID_KEY, START_MINOR, Bar, InitialState, Life, prepare_venue
+from tests.simulators.shell.checkout import EmulatedWristband
+from tests.simulators.shell.split_payments import POLL_S, SimCashier
 
 AMOUNT_MINOR: Final = 1002
 FATES: Final = tuple(Fate)

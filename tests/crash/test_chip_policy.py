@@ -8,7 +8,6 @@ import trio
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.testing.disk import Disk
-from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
 from reader.card import record_of
 from reader.chips.emulator import ActiveChip
 from reader.chips.hidden_state import FACTORY_STATE
@@ -26,6 +25,7 @@ from reader.tap.venue_views import VenueViews
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.provisioning import personalise_wristband
 from tests.crash.bar_lives import EVENT, START_MINOR, Bar, prepare_venue
+from tests.simulators.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
 from tests.support.hardware import chips
 
 KEYS = replace(chips.KEYS, event=EVENT)

@@ -1,7 +1,7 @@
 """Power cuts at every disk operation of a three-part split payment.
 
 No part is charged twice and the order is never lost. Simulated staff and guests act only on what the screen shows
-(:mod:`mesh.testing.shell.split_payments`).
+(:mod:`tests.simulators.shell.split_payments`).
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ import pytest
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.views.register.voucher_number import make_voucher_number
 from mesh.testing.disk import Disk, DiskVfs, Fate
-from mesh.testing.shell.checkout import EmulatedWristband
-from mesh.testing.shell.split_payments import (
+from reader.chips.timing import Chip
+from reader.payments.handler import Pay
+from reader.tap.events import Screen
+from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, InitialState, Life, prepare_venue
+from tests.simulators.shell.checkout import EmulatedWristband
+from tests.simulators.shell.split_payments import (
     InstantCardTerminal,
     RunningCheckout,
     ScriptedOrder,
     ScriptedPayment,
     SimCashier,
 )
-from reader.chips.timing import Chip
-from reader.payments.handler import Pay
-from reader.tap.events import Screen
-from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, InitialState, Life, prepare_venue
 
 AMOUNT_MINOR: Final = 1000
 PART_MINOR: Final = 300

@@ -10,7 +10,6 @@ import trio
 
 from mesh.core.kinds import Operation
 from mesh.testing.disk import Disk, DiskVfs
-from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
 from reader.program.disk_check import FREE_BYTES_MIN, POLL_INTERVAL_S
@@ -18,6 +17,7 @@ from reader.tap.commands import NewOrder
 from reader.tap.events import Green, Red
 from reader.wristbands.authorisation import DeclineReason
 from tests.crash.bar_lives import START_MINOR, Bar, InitialState, Life, prepare_venue
+from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
 
 WELL_S: Final = (0.001, 0.012)
 SLOW_S: Final = (0.5, 0.5)

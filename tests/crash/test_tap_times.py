@@ -11,12 +11,12 @@ from mesh.core.kinds import Operation
 from mesh.payments.entries.latency_body import Measure
 from mesh.payments.formats.offline_limits import DEFAULT_VELOCITY_TAPS
 from mesh.testing.disk import DiskVfs
-from mesh.testing.shell.checkout import TearPoint
 from reader.chips.timing import Chip
 from reader.tap.commands import NewOrder
 from reader.tap.events import Amber, Green, TapNotice
 from reader.tap.latency_recorder import LatencyRecorder
 from tests.crash.bar_lives import Bar, Life, prepare_venue
+from tests.simulators.shell.checkout import TearPoint
 
 WAIT_US = 2_000
 ASKED = 5

@@ -13,8 +13,6 @@ from mesh.commands.report import report as report_command
 from mesh.core.kinds import Lane
 from mesh.payments.entries.giveaway import GiveawayReason
 from mesh.payments.service.night import read_night
-from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
-from mesh.testing.shell.determinism import run_deterministically
 from reader.chips.image import blank_image
 from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register import access_codes, commands, reissue
@@ -22,6 +20,8 @@ from reader.register.fiscal_deadline import CLOCK_WAS_WRONG
 from reader.register.permissions import Need, find_permission
 from reader.screen import command_parser, night_commands, staff_input
 from tests.property.evening.venue import REGISTERS, Venue, pin_of
+from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
+from tests.simulators.shell.determinism import run_deterministically
 
 ANNA, BERT, CLEO = map(pin_of, ("Anna", "Bert", "Cleo"))
 MOVES_NO_MONEY = {"sign", "signin", "signout", "report", "close"}

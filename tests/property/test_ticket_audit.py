@@ -12,9 +12,9 @@ from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
-from mesh.testing.people.tickets.festival import TicketFestival
-from mesh.testing.people.tickets.search import draw_history, play
-from mesh.testing.people.venue import Venue
+from tests.simulators.people.tickets.festival import TicketFestival
+from tests.simulators.people.tickets.search import draw_history, play
+from tests.simulators.people.venue import Venue
 from tests.support.factory import LogWriter
 from tests.support.histories.tickets import FIRST, SECOND, TicketScene
 from tests.support.replication.network import runs_of

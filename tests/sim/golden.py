@@ -11,7 +11,7 @@ from typing import Final
 
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
-from mesh.testing.shell.run import run_shell
+from tests.simulators.shell.run import run_shell
 
 FILE: Final = Path(__file__).with_name("golden.json")
 SHELL_FILE: Final = FILE.with_name("shell_golden.json")

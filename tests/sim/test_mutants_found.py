@@ -13,7 +13,7 @@ import pytest
 
 from mesh.testing.command.packaged import list_packaged
 from mesh.testing.scenario import Adversary, Fault
-from mesh.testing.shell.run import run_shell
+from tests.simulators.shell.run import run_shell
 from tools.mutants import MUTANTS, read_mutant, snapshot_tree
 from tools.simulated_mutants import OUT_OF_SCOPE, detect
 

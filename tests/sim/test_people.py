@@ -1,15 +1,15 @@
-"""The check that follows people. `python -m mesh.testing.people SEED --shrink` explains a failure."""
+"""The check that follows people. `python -m tests.simulators.people SEED --shrink` explains a failure."""
 
 from dataclasses import replace
 
 import pytest
 
-from mesh.testing.people import closing
-from mesh.testing.people.evening import Step
-from mesh.testing.people.manager import Remedy
-from mesh.testing.people.search import History, draw_history, run_history, shrink
-from mesh.testing.people.truth import Assertion
-from mesh.testing.people.venue import Layout
+from tests.simulators.people import closing
+from tests.simulators.people.evening import Step
+from tests.simulators.people.manager import Remedy
+from tests.simulators.people.search import History, draw_history, run_history, shrink
+from tests.simulators.people.truth import Assertion
+from tests.simulators.people.venue import Layout
 from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 
@@ -67,5 +67,5 @@ def test_a_framed_guest_is_blocked_only_until_the_stolen_device_is_revoked(monke
     )
     history = History(1, TWO_TILLS, steps, Remedy.TILL)
     assert not run_history(history).violations
-    monkeypatch.setattr("mesh.testing.people.manager.Manager.revoke", lambda *arguments: None)
+    monkeypatch.setattr("tests.simulators.people.manager.Manager.revoke", lambda *arguments: None)
     assert Assertion.NOBODY_BLOCKED in run_history(history).broken

@@ -1,12 +1,12 @@
-"""The check that follows people until the books close. `python -m mesh.testing.people SEED --books` explains."""
+"""The check that follows people until the books close. `python -m tests.simulators.people SEED --books` explains."""
 
 from dataclasses import replace
 
 import pytest
 
-from mesh.testing.people.books.search import draw_history, run_history
-from mesh.testing.people.evening import Step
-from mesh.testing.people.search import MARKS
+from tests.simulators.people.books.search import draw_history, run_history
+from tests.simulators.people.evening import Step
+from tests.simulators.people.search import MARKS
 from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 

@@ -1,14 +1,14 @@
-"""The check of nights. `python -m mesh.testing.people SEED --nights --shrink` explains a failure."""
+"""The check of nights. `python -m tests.simulators.people SEED --nights --shrink` explains a failure."""
 
 from dataclasses import replace
 
 import pytest
 
 from mesh.payments.views.night.remedies import Remedies
-from mesh.testing.people.nights import bars
-from mesh.testing.people.nights.event import Step
-from mesh.testing.people.nights.search import History, draw_history, run_history, shrink
-from mesh.testing.people.nights.truth import NightAssertion
+from tests.simulators.people.nights import bars
+from tests.simulators.people.nights.event import Step
+from tests.simulators.people.nights.search import History, draw_history, run_history, shrink
+from tests.simulators.people.nights.truth import NightAssertion
 from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 

@@ -1,9 +1,9 @@
-"""The check that follows people after the event. `python -m mesh.testing.people SEED --payouts --shrink` explains."""
+"""The check that follows people after the event. `python -m simulators.people SEED --payouts --shrink` explains."""
 
 import pytest
 
-from mesh.testing.people.payouts.aftermath import PayoutStep
-from mesh.testing.people.payouts.search import History, draw_history, run_history
+from tests.simulators.people.payouts.aftermath import PayoutStep
+from tests.simulators.people.payouts.search import History, draw_history, run_history
 from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 

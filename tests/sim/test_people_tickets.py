@@ -1,13 +1,13 @@
-"""The check that follows ticket credit. `python -m mesh.testing.people SEED --tickets` explains."""
+"""The check that follows ticket credit. `python -m tests.simulators.people SEED --tickets` explains."""
 
 from dataclasses import replace
 
 import pytest
 
-from mesh.testing.people.counter import Mishap
-from mesh.testing.people.evening import Step
-from mesh.testing.people.station import Tear
-from mesh.testing.people.tickets.search import draw_history, run_history
+from tests.simulators.people.counter import Mishap
+from tests.simulators.people.evening import Step
+from tests.simulators.people.station import Tear
+from tests.simulators.people.tickets.search import draw_history, run_history
 from tests.support.tiers import seed_sweep
 
 GUEST, FRIEND = 0, 2

@@ -1,4 +1,4 @@
-"""Detect a trio release that breaks the private API used by `mesh.testing.shell.determinism`.
+"""Detect a trio release that breaks the private API used by `tests.simulators.shell.determinism`.
 
 Trio keeps the tasks of a cancel scope or nursery in sets, so their wake-up order normally depends on memory addresses.
 """
@@ -18,7 +18,7 @@ import trio
 import trio.testing
 from trio._core import _run
 
-from mesh.testing.shell.determinism import deterministic_scheduling, run_deterministically
+from tests.simulators.shell.determinism import deterministic_scheduling, run_deterministically
 
 TREE = Path(__file__).resolve().parents[2]
 TASKS = 40

@@ -1,6 +1,6 @@
 """Seeds of the shell simulator violate no invariant and are reproducible across processes.
 
-`python -m mesh.testing.shell SEED` replays a seed with its trace. After an intended change in behaviour, record the
+`python -m tests.simulators.shell SEED` replays a seed with its trace. After an intended change in behaviour, record the
 new hashes with `python -m tests.sim.golden`.
 """
 
@@ -12,9 +12,9 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.shell.invariants import DURABLE_BEFORE_VISIBLE
-from mesh.testing.shell.run import InvariantError, run_shell
 from reader.wristbands.authorisation import TapRefusal
+from tests.simulators.shell.invariants import DURABLE_BEFORE_VISIBLE
+from tests.simulators.shell.run import InvariantError, run_shell
 from tests.support.tiers import SEEDS_IN_CI, seed_sweep
 from tools.simulated_mutants import recorded_seeds
 

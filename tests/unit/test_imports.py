@@ -169,7 +169,11 @@ ROWS: Final = (
         reason="the replicated logs know nothing of who sells or forwards; subcommands are found by entry points",
     ),
     Row(
-        ("mesh.testing.people.truth", "mesh.testing.people.payouts.truth", "mesh.testing.people.books.truth"),
+        (
+            "tests.simulators.people.truth",
+            "tests.simulators.people.payouts.truth",
+            "tests.simulators.people.books.truth",
+        ),
         only=(),
         reason="the ground truth about people must not share a mistake with the product's money rules",
     ),
@@ -458,7 +462,7 @@ def test_every_package_is_looked_at() -> None:
         ("reader.tap.machine", "import secrets"),
         ("reader.card", "from pathlib import Path"),
         ("reader.wristbands.authorisation", "import random"),
-        ("mesh.testing.people.truth", "from mesh.payments.views.wristbands import account"),
+        ("tests.simulators.people.truth", "from mesh.payments.views.wristbands import account"),
         ("gateway.forward", "import sqlite3"),
         ("gateway.forward", "data = open('state').read()"),
         ("gateway.fiscal_trial.rules", "from gateway import forward"),

@@ -11,13 +11,13 @@ from itertools import pairwise
 import trio
 
 from mesh.core.kinds import Role
-from mesh.testing.shell.checkout import EmulatedWristband
-from mesh.testing.shell.determinism import run_deterministically
 from reader.chips.image import blank_image
 from tests.property.evening.station import Station, TopUp
 from tests.property.evening.tally import Tally, parse_receipt, typed
 from tests.property.evening.venue import CASHIERS, CUP, PRODUCTS, Venue
 from tests.property.evening.visit import Visit
+from tests.simulators.shell.checkout import EmulatedWristband
+from tests.simulators.shell.determinism import run_deterministically
 
 WRISTBANDS = 4
 GOODS = [product for product in PRODUCTS if product.number < CUP]

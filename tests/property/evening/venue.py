@@ -1,7 +1,7 @@
 """A venue whose devices run the production programs on simulated machines, in one process and on virtual time.
 
 Registers run `reader.program.app.serve`, from the typed line to the stores. Only the disk, the network transport and
-the antenna are simulated, as in `mesh.testing.shell`.
+the antenna are simulated, as in `tests.simulators.shell`.
 """
 
 import math
@@ -23,13 +23,13 @@ from mesh.payments.service.program import Program, ProgramOptions
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.testing.disk import simulated_disk
-from mesh.testing.shell.checkout import CheckoutHardware
-from mesh.testing.shell.machine import SimMachine
-from mesh.testing.shell.transport import MemoryNetwork, MemoryTransport
 from mesh.testing.virtual.authority import VenueAuthority
 from mesh.testing.virtual.trace import Trace
 from reader.program.app import ScreenOptions, serve
 from reader.program.equipment import EquipmentOptions
+from tests.simulators.shell.checkout import CheckoutHardware
+from tests.simulators.shell.machine import SimMachine
+from tests.simulators.shell.transport import MemoryNetwork, MemoryTransport
 
 CUP, GLASS = 7, 8
 PRODUCTS = (

@@ -4,9 +4,9 @@ import re
 from collections import Counter
 
 from mesh.payments.views.register.voucher_number import make_voucher_number
-from mesh.testing.shell.checkout import TearPoint
 from tests.property.evening.tally import AMOUNT, cents, typed
 from tests.property.evening.venue import VOUCHER_KEY
+from tests.simulators.shell.checkout import TearPoint
 
 STEPS_MAX = 80
 POWER_CUT_SHARE = 0.1

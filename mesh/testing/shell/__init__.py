@@ -1,1 +1,0 @@
-"""The shell simulator: the production I/O layer (`mesh.shell`) on simulated machines. Start reading at `run`."""

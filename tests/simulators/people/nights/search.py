@@ -1,0 +1,126 @@
+"""Draw an event of several evenings from a seed, run it, and shrink it if it violates an assertion."""
+
+from __future__ import annotations
+
+import random
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from pathlib import Path
+from typing import Final
+
+from mesh.testing.virtual.signatures import cheap_signatures
+from tests.simulators.people.nights.event import Event, Step
+from tests.simulators.people.nights.site import Site
+from tests.simulators.people.search import Outcome, noting_story
+
+_Themes = dict[str, tuple[str, ...]]
+
+AFTERNOON: Final[_Themes] = {
+    "routine": ("ask", "connect", "move"),
+    "stops": ("start stop move", "start", "stop"),
+    "mistakes": ("forget_to_open", "move forget_to_open", "close", "start close move"),
+    "restores": ("back_up", "back_up", "restore"),
+    "losses": ("find", "find close", "replace"),
+    "clocks": ("set_clock",),
+    "office": ("follow_remedies", "archive", "archive_incomplete"),
+}
+EVENING: Final[_Themes] = {
+    "routine": ("sell", "sell", "sell", "move sell", "connect", "ask"),
+    "stops": ("stop start", "stop move sell", "stop_all ask open_bars", "sell stop sell"),
+    "network": ("toggle_uplink", "move sell courier", "move sell sell@B"),
+    "mistakes": ("close sell", "open", "close open", "forget_to_close"),
+    "restores": ("back_up sell restore", "back_up move sell restore sell", "sell restore", "back_up"),
+    "losses": (
+        "move sell lose",
+        "move sell sell@B lose",
+        "lose write_off_for_good",
+        "toggle_uplink sell lose revoke",
+        "sell replace sell",
+        "find",
+    ),
+    "clocks": ("set_clock",),
+    "office": ("follow_remedies", "write_off", "write_off_for_good", "revoke", "close_for", "archive_incomplete"),
+}
+AFTER_CLOSING: Final[_Themes] = {
+    "routine": ("ask", "connect", "follow_remedies", "follow_remedies archive", "archive"),
+    "stops": ("stop_all", "stop start", "stop"),
+    "network": ("toggle_uplink", "courier ask", "courier courier"),
+    "mistakes": ("close", "close", "sell", "sell close", "move sell close courier", "open", "archive close"),
+    "restores": ("restore", "restore close", "back_up"),
+    "losses": ("lose", "find", "find close", "write_off_for_good", "revoke"),
+    "office": ("write_off", "write_off connect", "close_for", "archive_incomplete", "end_event", "end_event sell"),
+}
+"""Episodes of `Event` actions, at one bar unless `@B` names another. Each seed leaves out some themes."""
+EPISODES: Final = ((AFTERNOON, 0, 2, "open_bars"), (EVENING, 1, 4, "close_bars"), (AFTER_CLOSING, 0, 3, "ask"))
+"""The parts of a day: their themes, the least and most episodes, and the step that ends them."""
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    seed: int
+    releases: tuple[str, ...]
+    """The release that each bar runs."""
+    has_spare: bool
+    steps: tuple[Step, ...]
+
+
+def draw_history(seed: int) -> History:
+    rng = random.Random(f"nights {seed}")
+    releases = ("current", rng.choice(("current",) * 4 + ("73e99c44", "68aeeda")), "current")[
+        : rng.choice((1, 2, 2, 2, 3))
+    ]
+    has_spare = len(releases) < 3 and rng.random() < 0.3
+    themes = {"routine", *(name for name in EVENING if rng.random() < 0.45)}
+    steps: list[Step] = []
+    for _ in range(rng.choice((1, 2, 2, 2, 3))):
+        steps += [Step("next_evening")] * bool(steps)
+        for part, least, most, last in EPISODES:
+            episodes = [one for name, theme in part.items() if name in themes for one in theme]
+            for episode in (*rng.choices(episodes, k=rng.randint(least, most)), last):
+                steps += _draw_steps(rng, episode)
+        steps += _draw_steps(rng, "follow_remedies" * (rng.random() < 0.3))
+    return History(seed, releases, has_spare, (*steps, Step("finish", choice=rng.randrange(2))))
+
+
+def _draw_steps(rng: random.Random, episode: str) -> Iterator[Step]:
+    device = rng.randrange(60)
+    for word in episode.split():
+        action, _, other = word.partition("@")
+        yield Step(action, device + bool(other), rng.randrange(12))
+
+
+def run_history(history: History) -> Outcome:
+    """Play a history up to its first violation. An exception carries the story so far as a note."""
+    with (
+        cheap_signatures(),
+        tempfile.TemporaryDirectory() as directory,
+        closing(Site(history.releases, history.has_spare, history.seed, Path(directory))) as site,
+    ):
+        event = Event(site)
+        site.story.append(
+            f"Seed {history.seed}; releases: {', '.join(history.releases)}" + "; a spare" * history.has_spare
+        )
+        with noting_story(site.story):
+            for step in history.steps:
+                event.run(step)
+                if site.violations:
+                    break
+        return Outcome(site.story, site.violations)
+
+
+def shrink(history: History, assertion: IntEnum) -> History:
+    """Remove steps, and the spare, for as long as the history still violates the assertion."""
+
+    def first_failing(candidates: Sequence[History]) -> History:
+        return next((one for one in candidates if assertion in run_history(one).broken), history)
+
+    while True:
+        before = history
+        for index in reversed(range(len(history.steps))):
+            history = first_failing([replace(history, steps=history.steps[:index] + history.steps[index + 1 :])])
+        history = first_failing([replace(history, has_spare=False)] * history.has_spare)
+        if history == before:
+            return history

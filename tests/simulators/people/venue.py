@@ -1,0 +1,90 @@
+"""The devices and limits of one evening. The office is also the gateway, and is always in zone 0."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.testing.venue_sim.wristband import CARD_ID_KEY
+from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
+from tests.simulators.people.network import Network
+from tests.simulators.people.station import Station
+from tests.simulators.people.truth import Knowledge, euros
+
+PER_TAP_CAP: Final = 50_00
+TILL_CAP: Final = 10_000_00
+"""High enough to pay out or reissue any balance in one tap."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The devices and limits of a venue. Amounts are in cents."""
+
+    tills: int
+    """The number of devices that both sell and serve as a till."""
+    bars: int
+    ceiling: int
+    copy_cap: int
+    mac_key: bytes | None = None
+    """The key for NTAG21x chips, if the venue takes them."""
+
+    def __str__(self) -> str:
+        limits = f"offline ceiling {euros(self.ceiling)}, reimbursement cap {euros(self.copy_cap)}"
+        return f"tills: {self.tills}, bars: {self.bars}, {limits}"
+
+
+@cache
+def _enrol() -> dict[str, EnrolledDevice]:
+    roles = {"Office": (Role.MANAGER, Role.GATEWAY), "Ledger": (Role.SETTLEMENT,)}
+    roles |= {f"Till {letter}": (Role.READER, Role.TILL) for letter in "ABC"}
+    roles |= {f"Bar {letter}": (Role.READER,) for letter in "ABC"}
+    roles |= {f"Manager {letter}": (Role.MANAGER,) for letter in "ABC"}
+    authority = VenueAuthority("People")
+    return {name: authority.device(name, *held) for name, held in roles.items()}
+
+
+def publish_configuration(office: Station, limits: ConfiguredLimits, mac_key: bytes | None = None) -> None:
+    office.process.append_genesis(Lane.CONTROL)
+    office.flush()
+    event = office.process.root.venue_id[:4]
+    fields = ConfigFields(
+        "People", "EUR", 2, ("main",), PER_TAP_CAP, event, CARD_ID_KEY, limits, mac_key, rules=RULES_LATEST
+    )
+    office.publish(Kind.VENUE_CHANGE, make_initial_change(office.process.logs.heads[Lane.CONTROL].log_id, fields))
+
+
+class Venue(Network):
+    def __init__(self, layout: Layout, seed: int, directory: Path) -> None:
+        self.layout, self.knowledge = layout, Knowledge()
+        self.enrolled = enrolled = _enrol()
+        super().__init__(enrolled["Ledger"], seed, directory)
+        names = [f"Till {letter}" for letter in "ABC"[: layout.tills]] + [f"Bar {x}" for x in "ABC"[: layout.bars]]
+        self.office, *self.readers = (Station(self.world, enrolled[one], directory, seed) for one in ("Office", *names))
+        self.gateway = self.office
+        for station in (self.office, *self.readers):
+            self.switch_on(station)
+        limits = ConfiguredLimits(
+            offline_ceiling_minor=layout.ceiling,
+            copy_cap_minor=layout.copy_cap,
+            top_up_cap_minor=TILL_CAP,
+            payout_cap_minor=TILL_CAP,
+        )
+        publish_configuration(self.office, limits, layout.mac_key)
+        devices = [*(station.enrolled for station in self.readers), self.service.enrolled]
+        self.publish(Kind.DEVICE, *(device.certificate.der for device in devices))
+        self.sync()
+
+    def publish(self, kind: Kind, *bodies: bytes) -> None:
+        """Append control entries at the office."""
+        self.office.publish(kind, *bodies)
+
+    def load(self, sender: Station, receiver: Station, only: Container[bytes] | None = None) -> int:
+        self.knowledge.tell(sender.name, receiver.name)
+        return super().load(sender, receiver, only)

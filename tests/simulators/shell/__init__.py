@@ -1,0 +1,1 @@
+"""The shell simulator: the production I/O code on simulated machines. Start reading at `run`."""
