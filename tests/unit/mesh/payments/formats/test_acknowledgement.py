@@ -2,7 +2,6 @@
 
 import json
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 from nacl.signing import VerifyKey
@@ -16,10 +15,11 @@ from mesh.limits import ACK_BYTES_MAX, ACK_QUARANTINED_IDS_MAX, ENTRY_SEQ_MAX
 from mesh.payments.formats import acknowledgement
 from mesh.payments.formats.settlement_signature import BadSettlementSignature, NotSettlement
 from tests.support.factory import LogWriter, Venue
+from tests.support.paths import TREE
 from tests.support.settlement.acknowledgements import receipt_about
 from tests.vectors.make import flipped
 
-VECTORS = Path(__file__).parents[3] / "vectors" / "receipt.json"
+VECTORS = TREE / "tests/vectors/receipt.json"
 VENUE = Venue("Receipts")
 SETTLEMENT = VENUE.device("settlement", Role.SETTLEMENT)
 QUARANTINED = (b"1" * 32, b"2" * 32)
