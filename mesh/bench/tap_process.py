@@ -48,7 +48,7 @@ from reader.chips.timing import command as cost_of
 from reader.orders.pricing import PricedOrder
 from reader.program.app import identity_of
 from reader.program.journal import open_journal
-from reader.program.tap_loop import TapLoop
+from reader.program.tap_loop import TapLoop, no_card_terminal
 from reader.program.warm_up import warm
 from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Amber, Green, Red, Screen
@@ -249,7 +249,15 @@ async def sell(job: ReaderJob) -> None:
         await warm(device, venue, identity, None)
         precedence = device.precedence if job.gives_way else TapPriority()  # Replication ignores a separate instance.
         terminal = TapLoop(
-            hardware, journal, venue, identity, hardware, surroundings, recorder=recorder, precedence=precedence
+            hardware,
+            journal,
+            venue,
+            identity,
+            hardware,
+            surroundings,
+            ask_card_terminal=no_card_terminal,
+            recorder=recorder,
+            precedence=precedence,
         )
         send, receive = trio.open_memory_channel[Command](1)
         nursery.start_soon(terminal.run, receive)

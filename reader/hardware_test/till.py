@@ -14,7 +14,7 @@ from reader.chips.link import open_driver
 from reader.chips.profile import ChipProfile, DetectedChip, NoReaderDevice
 from reader.hardware_test.event import NAME, ThrowawayJournal, ThrowawayVenue, open_throwaway_till
 from reader.hardware_test.sample import ATTEMPTS_MAX, POLL_S, WAIT_S, NoWristband, Sample, StepFailed
-from reader.program.tap_loop import MISSES_TO_BE_GONE, TapLoop
+from reader.program.tap_loop import MISSES_TO_BE_GONE, TapLoop, no_card_terminal
 from reader.tap.commands import Barrier, Command, NewOrder
 from reader.tap.events import Amber, Balance, Green, Red, Screen, TapNotice
 from reader.tap.ports import ReaderIdentity
@@ -114,7 +114,15 @@ async def open_till(sample: Sample) -> AsyncIterator[Till]:
             Till(sample, venue, send),
             ReaderIdentity(device.certificate, device.identity.signer, device.trust),
         )
-        loop = TapLoop(till, ThrowawayJournal(device), venue, identity, till, device.surroundings)
+        loop = TapLoop(
+            till,
+            ThrowawayJournal(device),
+            venue,
+            identity,
+            till,
+            device.surroundings,
+            ask_card_terminal=no_card_terminal,
+        )
         nursery.start_soon(loop.run, receive)
         nursery.start_soon(loop.antenna_monitor.run, till.on_antenna_changed)
         yield till

@@ -166,18 +166,27 @@ class _ReaderApp:
         printers = [] if equipment.printing is None else [equipment.printing]
         self.displays = DisplayGroup(self._console, self._live, self._statement_times, *printers)
         self.tap_loop: TapLoop = TapLoop(
-            radio, journal, venue, identity, self.displays, runtime, recorder=recorder, precedence=device.precedence
+            radio,
+            journal,
+            venue,
+            identity,
+            self.displays,
+            runtime,
+            ask_card_terminal=equipment.card_terminal.submit,
+            recorder=recorder,
+            precedence=device.precedence,
         )
         self.tap_loop.until_painted = self._live.wait_painted
-        self.tap_loop.ask_card_terminal = equipment.ask_card_terminal
         self.tap_loop.on_read = equipment.register.sightings.add
         register = equipment.register
         self._night = NightKeeper(
-            device, lambda: self.tap_loop.machine.open_intents, lambda: register.drawer.state.is_open
+            device,
+            lambda: self.tap_loop.machine.open_intents,
+            lambda: register.drawer.state.is_open,
+            on_change=self._live.refresh,
+            on_closed_by_office=register.cashiers.sign_out_all,
         )
         self.tap_loop.around_late_credit = self._night.staying_closed
-        self._night.on_closed_by_office = register.cashiers.sign_out_all
-        self._night.on_change = self._live.refresh
         self._night_commands: NightCommands = NightCommands(
             self._night, register, lambda: self.tap_loop.machine, is_stall=program.options.program == "stall"
         )

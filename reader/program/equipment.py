@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Literal
 
 import trio
@@ -20,7 +20,6 @@ from reader.register.drawer import load_drawer
 from reader.register.print_queue import PrintQueue
 from reader.register.printer import Printer
 from reader.tap.commands import Command
-from reader.tap.events import RequestCardPayment
 from reader.tap.ports import TapVenue
 
 
@@ -35,15 +34,18 @@ class EquipmentOptions:
     """True to start even if the NFC reader is missing."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Equipment:
     register: Register
+    card_terminal: CardTerminalWorker
     printing: PrintQueue | None = None
     takes_wristbands: bool = True
     takes_cards: bool = False
-    ask_card_terminal: Callable[[RequestCardPayment], None] = lambda request: None
-    tasks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
-    """Background tasks that the caller must run."""
+
+    @property
+    def tasks(self) -> list[Callable[[], Awaitable[None]]]:
+        """Background tasks that the caller must run."""
+        return [device.run for device in (self.printing, self.card_terminal) if device is not None]
 
     def abilities(self, roles: frozenset[Role], venue: TapVenue, *, is_antenna_lost: bool = False) -> Abilities:
         """Describe what the register can do now. Cash requires an opening drawer count."""
@@ -72,12 +74,6 @@ async def open_equipment(
     register = Register(device, await load_drawer(device), currency, printing)
     await register.clock.open()
     device.alerts.add_source(register.clock.alerts)
-    equipment = Equipment(register, printing, options.takes_wristbands)
-    if printing is not None:
-        equipment.tasks.append(printing.run)
-    if options.card_terminal is not None:
-        address = options.card_terminal if isinstance(options.card_terminal, Endpoint) else None
-        worker = CardTerminalWorker(address, currency, commands)
-        equipment.takes_cards, equipment.ask_card_terminal = True, worker.submit
-        equipment.tasks.append(worker.run)
-    return equipment
+    address = options.card_terminal if isinstance(options.card_terminal, Endpoint) else None
+    terminal = CardTerminalWorker(address, currency, commands)
+    return Equipment(register, terminal, printing, options.takes_wristbands, options.card_terminal is not None)

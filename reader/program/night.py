@@ -53,13 +53,18 @@ class NightKeeper:
     """`night` is the reader's night, and `on_change` is called after each change of it."""
 
     def __init__(
-        self, device: Device, open_intents: Callable[[], Sequence[OpenIntent]], is_drawer_open: Callable[[], bool]
+        self,
+        device: Device,
+        open_intents: Callable[[], Sequence[OpenIntent]],
+        is_drawer_open: Callable[[], bool],
+        *,
+        on_change: Callable[[], None],
+        on_closed_by_office: Callable[[], Awaitable[None]],
     ) -> None:
         self._device, self._open_intents, self._is_drawer_open = device, open_intents, is_drawer_open
         self._lock = trio.Lock()
         self.night = device.night = reader_night(device.views, device.certificate)
-        self.on_change: Callable[[], None] = lambda: None
-        self.on_closed_by_office: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        self._on_change, self._on_closed_by_office = on_change, on_closed_by_office
 
     async def close(self) -> RegisterReply:
         """Carry out the command `close`, or raise `LocalError`."""
@@ -114,7 +119,7 @@ class NightKeeper:
                 async with self._lock:
                     began, before, step = trio.current_time(), self.night, await self._follow()
                 if step is not None and step.close is not None:
-                    await self.on_closed_by_office()
+                    await self._on_closed_by_office()
                     show(_closed_reply(step.close, self.night, by_office=True))
                 elif self.night != before:
                     announce(
@@ -138,7 +143,7 @@ class NightKeeper:
         if self.night.number != before.number:
             await resume_night(device)
         if self.night != before:
-            self.on_change()
+            self._on_change()
         return step
 
     async def _sign(self, step: Step) -> None:

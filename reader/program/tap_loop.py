@@ -63,10 +63,18 @@ UNFINISHED_NOTICES: Final = frozenset(
 _Result = TypeVar("_Result")
 
 
-class TapLoop:
-    """Drives one checkout with one NFC reader."""
+def no_card_terminal(request: events.RequestCardPayment) -> None:
+    """Stand in for the terminal where no order is ever paid by bank card."""
+    raise AssertionError("a bank card payment was requested, but there is no terminal")
 
-    def __init__(
+
+class TapLoop:
+    """Drives one checkout with one NFC reader.
+
+    `ask_card_terminal` starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command.
+    """
+
+    def __init__(  # noqa: PLR0913 - one for each piece of hardware and state
         self,
         radio: Antenna,
         journal: TapJournal,
@@ -75,6 +83,7 @@ class TapLoop:
         display: Display,
         runtime: Runtime = SYSTEM_RUNTIME,
         *,
+        ask_card_terminal: Callable[[events.RequestCardPayment], None],
         recorder: LatencyRecorder | None = None,
         precedence: TapPriority | None = None,
     ) -> None:
@@ -83,6 +92,7 @@ class TapLoop:
         self._venue = venue
         self._display = display
         self._runtime = runtime
+        self.ask_card_terminal = ask_card_terminal
         self._now_us = runtime.monotonic_us
         self._checkout = Checkout(
             venue, identity, self._now_us, journal.open_intents, journal.sales_state, journal.storage_obstacle
@@ -91,8 +101,6 @@ class TapLoop:
         self._priority = precedence or TapPriority()
         self.until_painted: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """Waits until the latest screen is visible. Background work stays paused until then."""
-        self.ask_card_terminal: Callable[[events.RequestCardPayment], None] = lambda request: None
-        """Starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command."""
         self.on_read: Callable[[PresentedWristband], None] = lambda presented: None
         """Observer of each wristband that was read. It runs in the worker thread, before the result is displayed."""
         self.around_late_credit: Callable[[], AbstractAsyncContextManager[None]] = nullcontext

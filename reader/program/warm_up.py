@@ -21,7 +21,7 @@ from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from reader.card import BLANK_SLOT, FIRST_SEQ, seal
 from reader.chips.profile import Antenna, ChipIdentity, ChipProfile, DetectedChip, SealKind, WristbandContext
 from reader.orders.intent import NO_SALES, OpenIntent
-from reader.program.tap_loop import TapLoop
+from reader.program.tap_loop import TapLoop, no_card_terminal
 from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Green, Red, Screen
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
@@ -99,7 +99,9 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
 async def _dry_taps(
     rig: _DryRunRig, device: Device, venue: TapVenue, identity: ReaderIdentity, terms: VenueTerms
 ) -> str:
-    terminal = TapLoop(rig, _DryJournal(device), venue, identity, rig, device.surroundings)
+    terminal = TapLoop(
+        rig, _DryJournal(device), venue, identity, rig, device.surroundings, ask_card_terminal=no_card_terminal
+    )
     operation = Operation.SALE if Role.READER in identity.roles else Operation.TOP_UP
     random_bytes = device.surroundings.random_bytes
     orders, receive = trio.open_memory_channel[Command](1)

@@ -78,7 +78,7 @@ class DeviceViews:
         self.tables = tables = Tables() if tables is None else tables
         self.root, self.own_logs = root, own_logs
         self.trust = TrustView(tables)
-        self.cards = WristbandsView(self.trust, sharing, tables)
+        self.cards = WristbandsView(self.trust, sharing, tables, rules=self.money_rules, judged=self._fold_taps)
         self.cash = TillTotalsView(tables)
         self.venue = VenueConfigView(self.trust)
         self.devices = DevicesView(root)
@@ -119,8 +119,6 @@ class DeviceViews:
         self.replayed_kinds = REPLAYED_KINDS
         self.on_conflicts: Callable[[Sequence[bytes]], None] = lambda wristbands: None
         """Observer of the results of :meth:`fold`, :meth:`contest` and :meth:`revoke`."""
-        self.cards.rules = self.money_rules
-        self.cards.judged = self._fold_taps
         self.changing: AbstractContextManager[object] = nullcontext()
         """Callers enter this to fold, or to read several views consistently. Threaded callers replace it with a
         lock.

@@ -21,7 +21,7 @@ from mesh.payments.service.notice_text import author_name
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from reader.program.app import COMMANDS_WAITING_MAX, identity_of, verify_acknowledgements
 from reader.program.journal import open_journal
-from reader.program.tap_loop import TapLoop
+from reader.program.tap_loop import TapLoop, no_card_terminal
 from reader.program.telemetry import publish_latency
 from reader.tap.commands import Command
 from reader.tap.events import Green, Screen
@@ -188,6 +188,7 @@ class ShellHost:
             identity_of(device),
             self.checkout,
             surroundings,
+            ask_card_terminal=no_card_terminal,
             precedence=device.precedence,
         )
         self._commands, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)

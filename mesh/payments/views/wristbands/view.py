@@ -75,12 +75,20 @@ class WristbandsView:
     """All wristband accounts known to one device. Entries may be folded in any order, and more than once.
 
     Pass `trust` to share one :class:`TrustView` with other views. If `tables` come from a checkpoint, open all of its
-    logs again before the first query.
+    logs again before the first query. `rules` returns the event's accounting rules version; its default suits only an
+    event with version 1. `judged` receives each folded batch of taps with its validation results.
     """
 
     def __init__(
-        self, trust: TrustView | None = None, sharing: InternPool | None = None, tables: Tables | None = None
+        self,
+        trust: TrustView | None = None,
+        sharing: InternPool | None = None,
+        tables: Tables | None = None,
+        *,
+        rules: Callable[[], int] = lambda: RULES_INITIAL,
+        judged: TapListener | None = None,
     ) -> None:
+        self.rules, self.judged = rules, judged
         self.trust = TrustView(tables) if trust is None else trust
         tables = tables or Tables()
         self._state = WristbandState(tables)
@@ -99,10 +107,6 @@ class WristbandsView:
         """The packed transactions that were last unpacked, and the result."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
         """Entry ids of the conflicts already reported, by wristband id and consumed record."""
-        self.rules: Callable[[], int] = lambda: RULES_INITIAL
-        """Hook that returns the event's accounting rules version (:mod:`.views.membership.rules_version`)."""
-        self.judged: TapListener | None = None
-        """Hook called for each folded batch of taps with the log id, entry ids, bodies and validation results."""
 
     # -- Folding ---------------------------------------------------------------------------------------------------
 

@@ -12,6 +12,12 @@ from tests.support.factory import Venue
 from tests.support.inline_threads import run_inline
 
 
+def keep_night(device):
+    return night.NightKeeper(
+        device, list, lambda: False, on_change=lambda: None, on_closed_by_office=trio.lowlevel.checkpoint
+    )
+
+
 @pytest.mark.parametrize(("cost_s", "pause_s"), [(0, night.POLL_S), (0.02, 2), (1, night.FOLLOW_PAUSE_S_MAX)])
 async def test_costly_looks_that_change_nothing_are_spaced_out(tmp_path, monkeypatch, autojump_clock, cost_s, pause_s):
     directory, looks = Venue().device("bar", Role.READER).write_directory(tmp_path / "bar"), []
@@ -26,7 +32,7 @@ async def test_costly_looks_that_change_nothing_are_spaced_out(tmp_path, monkeyp
     monkeypatch.setattr(night, "follow_step", slow_look)
     async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
         with trio.CancelScope() as scope:
-            await night.NightKeeper(device, list, lambda: False).follow(pytest.fail, pytest.fail)
+            await keep_night(device).follow(pytest.fail, pytest.fail)
     assert looks[1] - looks[0] == pytest.approx(cost_s + pause_s)
 
 
@@ -38,7 +44,7 @@ async def test_late_entry_leaves_the_night_as_staff_left_it(tmp_path, world, bar
     directory = bar.signer.write_directory(tmp_path / "till")
     async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
         await night.resume_night(device)
-        keeper = night.NightKeeper(device, list, lambda: False)
+        keeper = keep_night(device)
         if is_closed:
             await keeper.close()
         async with keeper.staying_closed():

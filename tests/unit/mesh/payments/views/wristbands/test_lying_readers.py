@@ -33,6 +33,7 @@ from mesh.payments.views.wristbands.standing import WristbandStatus
 from mesh.payments.views.wristbands.view import WristbandsView
 from reader.card import ValidWristband, seal
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.paths import TREE
 from tests.support.register.checkout import MAC_KEY, World, greens
 
 VENUE = Venue("Lying readers")
@@ -65,8 +66,7 @@ class Scenario:
         """Merge all logs in every order under the latest rules, with cutoffs at the revoked devices' heads."""
         views = []
         for logs in permutations(self.logs):
-            view = WristbandsView()
-            view.rules = lambda: RULES_LATEST
+            view = WristbandsView(rules=lambda: RULES_LATEST)
             statements = [
                 parse_revocation(VENUE.revocation(log.device, (log, log.head_seq)), VENUE.root)
                 for log in logs
@@ -248,7 +248,6 @@ def test_impersonation_fails_with_signatures_but_not_with_a_mac(is_small: bool) 
 
 
 def test_tests_cited_in_the_chips_page_exist() -> None:
-    tree = Path(__file__).parents[5]
-    named = set(re.findall(r"`(test_\w+)`", (tree / "docs/spec/chips.md").read_text(encoding="utf-8")))
-    texts = [path.read_text(encoding="utf-8") for path in (tree / "tests").rglob("test_*.py")]
+    named = set(re.findall(r"`(test_\w+)`", (TREE / "docs/spec/chips.md").read_text(encoding="utf-8")))
+    texts = [path.read_text(encoding="utf-8") for path in (TREE / "tests").rglob("test_*.py")]
     assert named and not {name for name in named if not any(f"def {name}(" in text for text in texts)}
