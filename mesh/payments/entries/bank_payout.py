@@ -21,7 +21,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
@@ -185,30 +185,15 @@ def payout_wristbands(body: PayoutBody) -> list[bytes]:
 
 
 def _show_payout(payout: BankPayout) -> dict[str, DisplayValue]:
-    return {
-        "run": payout.run.hex(),
-        "claim": payout.claim.hex(),
-        "card": payout.card.hex(),
-        "amount_minor": payout.amount_minor,
-        "method": payout.method.name.lower(),
-        "payee": payout.payee.hex(),
-        "earlier": [payout_id.hex() for payout_id in payout.earlier],
-    }
+    return show_fields(payout, method=payout.method.name.lower())
 
 
 def _show_release(release: PayoutRelease) -> dict[str, DisplayValue]:
-    return {
-        "run": release.run.hex(),
-        "created_ms": release.created_ms,
-        "terms": release.terms.hex(),
-        "digest": release.digest.hex(),
-        "count": release.count,
-        "payouts": [{"card": card.hex(), "payout": payout_id.hex()} for card, payout_id in release.payouts],
-    }
+    return show_fields(release, payouts=[{"card": ref.card.hex(), "payout": ref.id.hex()} for ref in release.payouts])
 
 
 def _show_reversal(reversal: PayoutReversal) -> dict[str, DisplayValue]:
-    return {"card": reversal.card.hex(), "payout": reversal.payout.hex(), "reason": reversal.reason.name.lower()}
+    return show_fields(reversal, reason=reversal.reason.name.lower())
 
 
 _MANAGERS: Final = frozenset({Role.MANAGER})

@@ -6,18 +6,23 @@ entry is still stored and replicated, but has no effect.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Generic, TypeAlias, TypeVar
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, fields, is_dataclass
+from datetime import date
+from enum import IntEnum
+from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import Genesis, KnownHead
+from mesh.core.chain import Genesis
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
 
 DisplayValue: TypeAlias = "str | int | bool | None | Sequence[DisplayValue] | Mapping[str, DisplayValue]"
 """A JSON-compatible value. Bytes are shown in hexadecimal, and keys end in their unit, as in `time_ms`."""
 Body = TypeVar("Body")
+
+_RELEASED_KEYS: Final = {"log_id": "log", "tap_id": "tap", "record_hash": "record", "consumed": "spent_twice"}
+"""The JSON keys that differ from their field's name."""
 
 
 class InvalidEntry(PeerError):
@@ -28,6 +33,33 @@ class InvalidEntry(PeerError):
     """
 
 
+def show_fields(record: Any, *, omit: Collection[str] = (), **replaced: DisplayValue) -> dict[str, DisplayValue]:
+    """Display the fields of a dataclass or named tuple in order. Keyword arguments replace values or append keys."""
+    names = [field.name for field in fields(record)] if is_dataclass(record) else record._fields
+    values = {_RELEASED_KEYS.get(name, name): getattr(record, name) for name in names if name not in omit}
+    if "serial" in values:  # Many JSON parsers would round an integer of this size.
+        values["serial"] = str(values["serial"])
+    return {key: _show_value(value) for key, value in (values | replaced).items()}
+
+
+def _show_value(value: Any) -> DisplayValue:
+    match value:
+        case bytes():
+            return value.hex()
+        case IntEnum():
+            return value.name
+        case date():
+            return value.isoformat()
+        case _ if is_dataclass(value) or hasattr(value, "_fields"):
+            return show_fields(value)
+        case tuple() | list():
+            return [_show_value(item) for item in value]
+        case frozenset():
+            return _show_value(sorted(value))
+        case _:
+            return cast("DisplayValue", value)
+
+
 @dataclass(frozen=True, slots=True)
 class EntryDefinition(Generic[Body]):
     kind: Kind
@@ -35,7 +67,8 @@ class EntryDefinition(Generic[Body]):
     """The lane (priority class) in which the kind is valid; None for any."""
     read: Callable[[bytes, VenueRoot], Body]
     """Decodes a body and verifies any signatures in it, or raises `PeerError`."""
-    show: Callable[[Body], dict[str, DisplayValue]]
+    show: Callable[[Body], dict[str, DisplayValue]] = show_fields
+    """Its keys are the released JSON of `log show`, so renaming or reordering a body's fields needs care."""
     writers: frozenset[Role] = frozenset(Role)
     """The certificate in the log's genesis must have at least one of these roles."""
     validate: Callable[[bytes, DeviceCertificate], str | None] = lambda body, author: None
@@ -61,10 +94,6 @@ class EntryDefinition(Generic[Body]):
         if (problem := self.validate(body, genesis.certificate)) is not None:
             raise InvalidEntry(problem)
         return decoded
-
-
-def show_head(head: KnownHead) -> dict[str, DisplayValue]:
-    return {"log": head.log_id.hex(), "seq": head.seq, "id": head.id.hex()}
 
 
 def show_device(certificate: DeviceCertificate) -> dict[str, DisplayValue]:

@@ -42,9 +42,5 @@ def decode_device_return(body: bytes) -> DeviceReturn:
 
 
 DEVICE_RETURN: Final[EntryDefinition[DeviceReturn]] = EntryDefinition(
-    Kind.DEVICE_RETURN,
-    Lane.CONTROL,
-    lambda body, root: decode_device_return(body),
-    lambda one: {"serial": str(one.serial), "number": one.number, "is_back": one.is_back},
-    frozenset({Role.MANAGER}),
+    Kind.DEVICE_RETURN, Lane.CONTROL, lambda body, root: decode_device_return(body), writers=frozenset({Role.MANAGER})
 )

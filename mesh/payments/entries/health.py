@@ -26,7 +26,7 @@ from mesh.limits import (
     HEALTH_TEXT_BYTES_MAX,
     TIME_MS_MAX,
 )
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
@@ -106,9 +106,4 @@ def _parse_fault(value: Value) -> Fault:
             raise BadHealth("a fault must be [code, amount, detail]")
 
 
-def _show(health: Health) -> dict[str, DisplayValue]:
-    faults: list[DisplayValue] = [fault._asdict() for fault in health.faults]
-    return {"revision": health.revision, "directory": health.directory, "faults": faults}
-
-
-HEALTH: Final = EntryDefinition(Kind.HEALTH, Lane.TELEMETRY, lambda body, root: decode_health(body), _show)
+HEALTH: Final = EntryDefinition(Kind.HEALTH, Lane.TELEMETRY, lambda body, root: decode_health(body))

@@ -22,7 +22,7 @@ from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, KNOWN_HEADS_MAX, NIGHTS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.night import NIGHT_ENDERS, REASON_CHARS_MAX, BadNightEntry
 
@@ -157,22 +157,13 @@ def decode_first_night(body: bytes) -> FirstNight:
             raise BadNightEntry(f"a FIRST_NIGHT body must be [serial, night from 1 to {NIGHTS_MAX}]")
 
 
-def _show_first_night(first: FirstNight) -> dict[str, DisplayValue]:
-    return {"serial": str(first.serial), "night": first.night}
-
-
 def _show_mark(mark: NightMark) -> dict[str, DisplayValue]:
     return {"event": mark.event.name.lower(), "night": mark.night}
 
 
 def _show_sign_off(sign_off: SignOff) -> dict[str, DisplayValue]:
-    return {
-        "type": sign_off.type.name.lower(),
-        "serial": str(sign_off.serial),
-        "night": sign_off.night,
-        "heads": [{"log": log_id.hex(), "seq": seq} for log_id, seq in sign_off.heads.items()],
-        "reason": sign_off.reason,
-    }
+    heads: list[DisplayValue] = [{"log": log_id.hex(), "seq": seq} for log_id, seq in sign_off.heads.items()]
+    return show_fields(sign_off, type=sign_off.type.name.lower(), heads=heads)
 
 
 NIGHT_MARK: Final = EntryDefinition(
@@ -187,5 +178,5 @@ SIGN_OFF: Final = EntryDefinition(
     Kind.SIGN_OFF, Lane.CONTROL, lambda body, root: decode_sign_off(body), _show_sign_off, _MANAGERS
 )
 FIRST_NIGHT: Final = EntryDefinition(
-    Kind.FIRST_NIGHT, Lane.CONTROL, lambda body, root: decode_first_night(body), _show_first_night, _MANAGERS
+    Kind.FIRST_NIGHT, Lane.CONTROL, lambda body, root: decode_first_night(body), writers=_MANAGERS
 )

@@ -16,7 +16,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.sale import NONCE_BYTES, NUMBER_MAX
 
@@ -59,8 +59,4 @@ def decode_print(body: bytes) -> PrintBody:
             raise BadPrint("a PRINT body must be [1, sale(16), receipt, copy, cashier]")
 
 
-def _show(body: PrintBody) -> dict[str, DisplayValue]:
-    return {"sale": body.sale.hex(), "receipt": body.receipt, "copy": body.copy, "cashier": body.cashier}
-
-
-PRINT: Final = EntryDefinition(Kind.PRINT, Lane.MONEY, lambda body, root: decode_print(body), _show, SELLING)
+PRINT: Final = EntryDefinition(Kind.PRINT, Lane.MONEY, lambda body, root: decode_print(body), writers=SELLING)

@@ -16,7 +16,7 @@ from typing import Final
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import EntryDefinition
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, BadTapBody
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
@@ -47,15 +47,6 @@ def decode_reimbursement(body: bytes) -> ReimbursementBody:
             raise BadTapBody("what the venue bears is [card(8), consumed(16), tap_id(16), amount_minor]")
 
 
-def _show(claim: ReimbursementBody) -> dict[str, DisplayValue]:
-    return {
-        "card": claim.card.hex(),
-        "spent_twice": claim.consumed.hex(),
-        "tap": claim.tap_id.hex(),
-        "amount_minor": claim.amount_minor,
-    }
-
-
 BORNE: Final = EntryDefinition(
-    Kind.BORNE, Lane.MONEY, lambda body, root: decode_reimbursement(body), _show, frozenset({Role.TILL})
+    Kind.BORNE, Lane.MONEY, lambda body, root: decode_reimbursement(body), writers=frozenset({Role.TILL})
 )

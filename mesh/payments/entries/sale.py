@@ -14,7 +14,7 @@ hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`
 from __future__ import annotations
 
 import hashlib
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from dataclasses import fields as dataclass_fields
 from enum import IntEnum
 from functools import lru_cache
@@ -26,7 +26,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX, TIME_MS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
@@ -220,21 +220,10 @@ def _is_amount(value: Value) -> TypeGuard[int]:
 
 
 def _show(sale: SaleBody) -> dict[str, DisplayValue]:
-    lines: list[DisplayValue] = [{**asdict(line), "kind": line.kind.name} for line in sale.order.lines]
-    tenders: list[DisplayValue] = [
-        {"kind": tender.kind.name, "amount_minor": tender.amount_minor, "reference": tender.reference.hex()}
-        for tender in sale.tenders
-    ]
     return {
         "number": sale.number,
-        "catalogue": sale.order.catalogue.hex(),
-        "cashier": sale.order.cashier,
-        "place": sale.order.place,
-        "begun_ms": sale.order.begun_ms,
-        "lines": lines,
-        "tenders": tenders,
-        "about": sale.about.hex(),
-        "reason": sale.reason,
+        **show_fields(sale.order),
+        **show_fields(sale, omit=("number", "nonce", "order")),
     }
 
 

@@ -11,7 +11,7 @@ of all receipts ever issued, and the sum of their absolute amounts, which never 
 
 from __future__ import annotations
 
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import astuple, dataclass
 from enum import IntEnum
 from typing import Final
 
@@ -19,7 +19,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
@@ -96,9 +96,7 @@ def _parse_closing(value: list[Value]) -> ClosingTotals:
 
 
 def _show(till: TillBody) -> dict[str, DisplayValue]:
-    totals = {} if till.closing is None else asdict(till.closing)
-    action: dict[str, DisplayValue] = {"what": till.what.name, "cashier": till.cashier}
-    return {**action, "amount_minor": till.amount_minor, "note": till.note, **totals}
+    return show_fields(till, omit=("closing",)) | ({} if till.closing is None else show_fields(till.closing))
 
 
 TILL: Final = EntryDefinition(Kind.TILL, Lane.MONEY, lambda body, root: decode_till(body), _show, SELLING)

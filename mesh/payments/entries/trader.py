@@ -23,7 +23,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NIGHTS_MAX, TRADER_AMOUNT_MINOR_MAX, TRADER_BARS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.sale import RATE_MAX
 
@@ -219,34 +219,16 @@ def _show_assignment(assignment: Assignment) -> dict[str, DisplayValue]:
     }
 
 
-def _show_payment(payment: Payment) -> dict[str, DisplayValue]:
-    return {
-        "trader": payment.trader,
-        "day": payment.day.isoformat(),
-        "amount_minor": payment.amount_minor,
-        "repeat": payment.repeat,
-        "is_cancelled": payment.is_cancelled,
-    }
-
-
 def _show_statement(issued: IssuedStatement) -> dict[str, DisplayValue]:
-    return {
-        "number": issued.number,
-        "trader": issued.trader,
-        "night": issued.night,
-        "day": issued.day.isoformat(),
-        "previous": issued.previous,
-        "digest": issued.digest.hex(),
-        "known_entries": issued.known_entries,
-        **{f"{name}_minor": amount for name, amount in issued.amounts._asdict().items()},
-    }
+    amounts = {f"{name}_minor": amount for name, amount in issued.amounts._asdict().items()}
+    return show_fields(issued, omit=("amounts",), **amounts)
 
 
 TRADER: Final = EntryDefinition(
     Kind.TRADER, Lane.CONTROL, lambda body, root: decode_assignment(body), _show_assignment, _MANAGERS
 )
 TRADER_PAYMENT: Final = EntryDefinition(
-    Kind.TRADER_PAYMENT, Lane.CONTROL, lambda body, root: decode_payment(body), _show_payment, _MANAGERS
+    Kind.TRADER_PAYMENT, Lane.CONTROL, lambda body, root: decode_payment(body), writers=_MANAGERS
 )
 TRADER_STATEMENT: Final = EntryDefinition(
     Kind.TRADER_STATEMENT, Lane.CONTROL, lambda body, root: decode_issued_statement(body), _show_statement, _MANAGERS

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.chain import KnownHead
 from mesh.core.fork import ForkProof, check_fork_proof
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement, parse_revocation
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_head
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
 
 
 def _show_fork_proof(proof: ForkProof) -> dict[str, DisplayValue]:
@@ -22,10 +21,8 @@ FORK_PROOF: Final = EntryDefinition(Kind.FORK_PROOF, Lane.CONTROL, check_fork_pr
 
 
 def _show_revocation(statement: RevocationStatement) -> dict[str, DisplayValue]:
-    cut: list[DisplayValue] = [
-        show_head(KnownHead(log_id, head.seq, head.id)) for log_id, head in statement.cut.items()
-    ]
-    return {"serial": str(statement.serial), "number": statement.number, "cut": cut}
+    cut = [{"log": log_id.hex(), **show_fields(head)} for log_id, head in statement.cut.items()]
+    return show_fields(statement, omit=("body", "is_chained"), cut=cut)
 
 
 REVOCATION: Final = EntryDefinition(Kind.REVOCATION, Lane.CONTROL, parse_revocation, _show_revocation)

@@ -1,10 +1,13 @@
 """The displayed fields of each entry kind."""
 
 import hashlib
+import json
+from pathlib import Path
 
 import pytest
 
 from mesh.core.bundle_key import BOX_BYTES, KeyName, encode_sealed_keys
+from mesh.core.certificate import parse_venue_root
 from mesh.core.entry import decode_entry, entry_id
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
@@ -36,6 +39,14 @@ def test_every_kind_has_its_name_and_an_unknown_one_its_number():
     assert [kind_name(int(kind)) for kind in Kind] == [kind.name for kind in Kind]
     assert kind_name(16) == "TAP"
     assert kind_name(999) == "kind 999"
+
+
+def test_fields_keep_their_released_keys_values_and_order():
+    """Each line has a kind, a body, the venue root if the body is signed, and what a release showed for it."""
+    for line in Path(__file__).with_name("released_fields.jsonl").read_text("utf-8").splitlines():
+        kind, body, root, released = json.loads(line)
+        shown = display(Kind[kind], bytes.fromhex(body), parse_venue_root(bytes.fromhex(root)) if root else VENUE.root)
+        assert json.dumps(shown) == json.dumps(released), kind
 
 
 def test_entry_fields_include_the_header():
