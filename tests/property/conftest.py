@@ -5,10 +5,18 @@ import pytest
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from tests.support.settlement.memory_rows import MemoryRows
 from tests.support.settlement.stores import PostgresLedgers, SqliteLedgers
+from tests.support.tiers import SEEDS_IN_CI
 
 pytest.register_assert_rewrite("tests.property.evening")
 
 POSTGRESQL = pytest.param("postgresql", marks=pytest.mark.full)
+
+
+def pytest_itemcollected(item):
+    """CI runs a sweep's later seeds on SQLite only: both stores apply the same rules."""
+    parameters = item.callspec.params if hasattr(item, "callspec") else {}
+    if "postgresql" in parameters.values() and parameters.get("seed", 0) >= SEEDS_IN_CI:
+        item.add_marker(pytest.mark.soak)
 
 
 @pytest.fixture(scope="module", autouse=True)

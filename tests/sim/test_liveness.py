@@ -19,11 +19,12 @@ from mesh.testing.sweep import replay_command
 from mesh.testing.venue_sim.office import SimOffice
 from mesh.testing.venue_sim.phones import SimChunkServer
 from mesh.testing.virtual.coroutines import run_coroutine, sleep
-from tests.support.tiers import SEEDS_IN_CI, seed_sweep
+from tests.support.tiers import seed_sweep
 from tools.simulated_mutants import recorded_seeds
 
 SCENARIO = find_scenario("operator-actions")
 SEEDS = range(1, 31)
+EVERY_ACTION_TWICE = (1, 2, 3, 5, 8, 10)
 SMALL = replace(
     SCENARIO,
     zones=(ZoneConfig("north", readers=0, gateways=1), ZoneConfig("forest", readers=1, tills=0, connected=False)),
@@ -45,12 +46,12 @@ def reported(outcome, check=Invariant.LIVENESS):
     return "\n".join(violation.sentence for violation in outcome.violations if violation.check is check)
 
 
-@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=recorded_seeds(SCENARIO.name)))
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=(*EVERY_ACTION_TWICE, *recorded_seeds(SCENARIO.name))))
 def test_operator_actions_violate_no_check(seed):
     assert play(SCENARIO, seed).violations == (), replay_command(SCENARIO.name, seed)
 
 
-@pytest.mark.parametrize(("seeds", "times"), [(SEEDS[:SEEDS_IN_CI], 2), (SEEDS, 5)])
+@pytest.mark.parametrize(("seeds", "times"), [(EVERY_ACTION_TWICE, 2), (SEEDS, 5)])
 def test_tested_seeds_draw_every_action_several_times(seeds, times):
     performed = [name for seed in seeds for name in sample_scenario(SCENARIO, seed).actions]
     assert min(performed.count(action.value) for action in OperatorAction) >= times

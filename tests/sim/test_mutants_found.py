@@ -27,6 +27,7 @@ FOUND_SOON: Final = {
     "036-commit_without_fsync": "durable before visible",
 }
 """The invariant that detects each mutant."""
+SLOW_SEARCHES: Final = {"022-role_unchecked"}
 SEEDS_MAX: Final = 3
 
 
@@ -47,7 +48,9 @@ def snapshot() -> Iterator[Path]:
         yield tree
 
 
-@pytest.mark.parametrize("name", FOUND_SOON)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.soak] if name in SLOW_SEARCHES else []) for name in FOUND_SOON]
+)
 @pytest.mark.full
 def test_mutant_is_found_by_one_of_the_first_seeds_and_by_its_check(snapshot: Path, name: str) -> None:
     result = detect(snapshot, read_mutant(MUTANTS / f"{name}.patch"), SEEDS_MAX)

@@ -14,6 +14,7 @@ from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Adversary, Fault, Scenario, parse_scenario, sample_scenario
 from mesh.testing.sweep import SeedResult, available_cores, replay_command, sweep
 from tests.sim.golden import PLAYED, committed
+from tests.support.tiers import SEEDS_IN_CI, seed_sweep
 
 FAILED: Final = Path(__file__).with_name("failed_seeds.toml")
 SEEDS: Final = range(1, 201)
@@ -98,8 +99,7 @@ def test_fifty_venues_with_every_adversary_at_once_violate_nothing() -> None:
 
 
 @pytest.mark.parametrize("name", OTHERS)
-@pytest.mark.parametrize("seed", SEEDS_OF_OTHERS)
-@pytest.mark.full
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS_OF_OTHERS, quick=0))
 def test_smaller_scenario_violates_nothing(name: str, seed: int) -> None:
     outcomes = played(name, [seed])
     assert all(outcome.paid for outcome in outcomes)
@@ -107,7 +107,7 @@ def test_smaller_scenario_violates_nothing(name: str, seed: int) -> None:
 
 
 def test_every_golden_seed_is_played_here() -> None:
-    here = dict.fromkeys(OTHERS, SEEDS_OF_OTHERS) | {"full-chaos": SEEDS_IN_EVERY_RUN}
+    here = dict.fromkeys(OTHERS, SEEDS_OF_OTHERS[:SEEDS_IN_CI]) | {"full-chaos": SEEDS_IN_EVERY_RUN}
     assert all(set(seeds) <= set(here[name]) for name, seeds in PLAYED.items())
     assert {name: tuple(map(int, seeds)) for name, seeds in committed().items()} == PLAYED
 

@@ -26,10 +26,11 @@ RESET_DURING_GOODBYE: Final = 27
 TORN_AT_TWO_BARS: Final = 811
 FOUND_BUGS: Final = (97, 857)
 """Other seeds that found those two bugs."""
+KEPT_IN_CI: Final = (*map(int, GOLDEN), *FOUND_BUGS, *recorded_seeds("shell"))
 
 
 @pytest.mark.proves("M4", "S1.17", "S1.18")
-@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=(*FOUND_BUGS, *recorded_seeds("shell"))))
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=KEPT_IN_CI))
 def test_shell_seed_violates_no_invariant(seed: int) -> None:
     outcome = run_shell(seed)
     assert outcome.approvals > 0 and outcome.durability_checks > 0
@@ -71,5 +72,5 @@ def test_wristband_torn_at_two_bars_over_one_record_is_served_again() -> None:
 
 
 def test_three_seeds_have_distinct_golden_traces() -> None:
-    assert {int(seed) for seed in GOLDEN} < set(SEEDS[:SEEDS_IN_CI])
+    assert {int(seed) for seed in GOLDEN} < {*SEEDS[:SEEDS_IN_CI], *KEPT_IN_CI}
     assert len(set(GOLDEN.values())) == len(GOLDEN) == 3

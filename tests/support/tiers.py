@@ -5,7 +5,8 @@ import math
 import pytest
 from hypothesis import settings
 
-SEEDS_IN_CI = 10
+SEEDS_IN_CI = 3
+COSTLY_EXAMPLES_MIN = 10
 
 
 def seed_sweep(seeds, *, quick=1, in_ci=SEEDS_IN_CI, keep=()):
@@ -27,7 +28,7 @@ def examples(count):
 def costly_examples(count=100):
     """Like `examples`, but CI runs at most a quarter of `count`. For examples that simulate a network or a ledger."""
     is_soak = settings().max_examples > settings.get_profile("default").max_examples
-    return examples(count) if is_soak else min(examples(count), max(SEEDS_IN_CI, count // 4))
+    return examples(count) if is_soak else min(examples(count), max(COSTLY_EXAMPLES_MIN, count // 4))
 
 
 def first_is_quick(cases):

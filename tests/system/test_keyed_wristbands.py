@@ -25,6 +25,7 @@ class UdpAntenna:
             yield
 
 
+@pytest.mark.soak  # CI runs the same acceptance over PC/SC.
 @pytest.mark.proves("C10")
 def test_keyed_wristbands_resist_phones_copies_and_a_stolen_reader(tmp_path, stack):
     run_acceptance(tmp_path, stack, (UdpAntenna(), UdpAntenna()))
