@@ -9,18 +9,18 @@ unexport PYTHONDONTWRITEBYTECODE
 
 BIN := .venv/bin
 ARGS ?=
-# More workers than cores: many tests wait for programs, or until a network notices something.
-WORKERS = $(shell expr $$(nproc) \* 3 / 2)
+WORKERS = $(shell nproc)
+# More workers than cores: many slow tests wait for programs, or until a network notices something.
 test-full: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
 REPORTS := build/reports
 PYTEST = -m pytest -n $(WORKERS) --dist worksteal --durations=10 --durations-log=$(REPORTS)/$@.jsonl --junitxml=$(REPORTS)/$@.xml
-QUICK_TESTS := -m "not full and not soak" --hypothesis-profile=quick
+QUICK_TESTS := --tier=quick --hypothesis-profile=quick
 COMPILE := .venv-lock/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
 	--no-emit-index-url --no-emit-find-links --strip-extras --no-header --upgrade
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' Makefile
-	@echo "  ARGS='...' is passed on: make demo ARGS=--watch, make test ARGS='-k courier'"
+	@echo "  ARGS='...' is passed on: make demo ARGS=--watch, make test ARGS='-n0 tests/unit/mesh/courier'"
 
 environment:
 	@python=$$(tools/find-python) && "$$python" -m tools.environment
@@ -34,8 +34,8 @@ demo: environment ## Four bars, a cloned wristband, a courier and idempotent set
 test: environment ## Test every subsystem, in under four minutes on two cores; ARGS='-n0 --pdb' runs serially
 	$(BIN)/python $(PYTEST) $(QUICK_TESTS) $(ARGS)
 
-test-full: environment ## The slower tests: ten seeds per sweep, whole evenings, and properties with more examples
-	$(BIN)/python $(PYTEST) -m "(full or hypothesis) and not soak" $(ARGS)
+test-full: environment ## The slower tests: a few seeds per sweep, whole evenings, and properties with more examples
+	$(BIN)/python $(PYTEST) --tier=full $(ARGS)
 
 coverage: environment ## Run the tests of `make test`, and report the source that they miss in build/coverage/index.html
 	@rm -rf build/coverage
@@ -43,7 +43,7 @@ coverage: environment ## Run the tests of `make test`, and report the source tha
 	@$(BIN)/python -m coverage combine --quiet
 	@$(BIN)/python -m coverage html --directory=build/coverage
 
-durations: environment ## After .ci/run, record the long tests in tests/durations.json, which balances the workers
+durations: environment ## After .ci/run, record which tests are too slow for `make test`, and which start first
 	@$(BIN)/python -m tests.support.suite.durations $(REPORTS)/test.jsonl $(REPORTS)/test-full.jsonl
 
 check: environment ## Lint, formatting, types, import rules, and the names and flags of every release

@@ -21,7 +21,9 @@ pytest.register_assert_rewrite("tests.support")
 from tests.support.prerequisites import unless_system  # noqa: E402
 from tests.support.settlement.postgres import Server, postgres  # noqa: E402
 
-pytest_plugins = [f"tests.support.suite.{name}" for name in ("durations", "balancing", "scratch", "timeouts")]
+pytest_plugins = [
+    f"tests.support.suite.{name}" for name in ("durations", "selection", "balancing", "scratch", "skips", "timeouts")
+]
 
 # `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
 settings.register_profile("default", deadline=None, derandomize=True, print_blob=True)

@@ -26,6 +26,7 @@ from tests.support.processes.programs import Program, run, unwrap
 
 @pytest.mark.proves("M1")
 @pytest.mark.proves("M3")
+@pytest.mark.quick
 def test_nodes_find_each_other_without_configuration_and_hold_byte_identical_logs(tmp_path: Path) -> None:
     venue = own_venue()
     bars = [Enrolled(venue, tmp_path, f"bar {name}", Role.READER) for name in "ABC"]

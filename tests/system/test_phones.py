@@ -55,6 +55,7 @@ inStore('readwrite', at => {
 
 
 @pytest.mark.proves("C6")
+@pytest.mark.quick
 def test_clone_is_declined_in_the_next_zone_after_a_phone_visit(bars: list[Bar], phone: Phone, tmp_path: Path) -> None:
     north, south = bars
     north.present(north.own_wristband)

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.paths import TREE
 from tests.support.suite.balancing import deal
-from tests.support.suite.durations import LONG_S, long_tests
+from tests.support.suite.durations import LONG_S, SLOW_TESTS, long_tests, slow_tests
 
 LOGGED = """
 import os, pytest
@@ -69,5 +69,50 @@ def test_logged_cpu_time_includes_forked_programs(tmp_path):
     row = json.loads((tmp_path / "log").read_text())
     assert row["cpu_s"] > 0.5
     rows = [row | {"wall_s": LONG_S}, {"test": "short", "wall_s": LONG_S - 1}]
-    (tmp_path / "log").write_text("\n".join(map(json.dumps, rows)))
-    assert long_tests([tmp_path / "log"]) == {"test_it.py::test": LONG_S}
+    assert long_tests(rows) == {"test_it.py::test": LONG_S}
+
+
+def logged(test, cpu_s, *marks, **fixtures):
+    return {"test": test, "cpu_s": cpu_s, "fixtures": fixtures, "marks": marks}
+
+
+def test_slow_tests_are_recorded_unless_their_marker_decides():
+    rows = [logged("a::cheap", 0), logged("a::slow", 1), logged("a::pinned", 9, "quick"), logged("a::long", 9, "full")]
+    assert slow_tests([*rows, logged("a::cheap", 5)]) == ["a::slow"]
+
+
+def test_module_keeps_its_cheapest_test_or_is_recorded_whole():
+    rows = [logged("a::x", 0.3), logged("a::y", 0.4), logged("b::x", 5), logged("c::x", 0, "full")]
+    assert slow_tests(rows) == ["a::y", "b", "c"]
+
+
+def test_every_user_of_a_slow_fixture_is_slow():
+    rows = [logged("a::first", 2, event=2), logged("a::second", 0, event=0), logged("a::other", 0)]
+    assert slow_tests(rows) == ["a::first", "a::second"]
+
+
+def test_record_of_slow_tests_names_existing_modules():
+    modules = {line.partition("::")[0] for line in (TREE / SLOW_TESTS).read_text("utf-8").splitlines()}
+    assert [module for module in modules if not (TREE / module).exists()] == []
+
+
+@pytest.mark.full
+def test_tiers_and_shards_run_every_test_once_and_import_only_what_they_run(tmp_path):
+    (tmp_path / "tests").mkdir()
+    (tmp_path / SLOW_TESTS).write_text("test_it.py::test_slow\ntest_long.py\n")
+    (tmp_path / "test_long.py").write_text("open('imported', 'w').close()\ndef test_new(): pass")
+
+    def passed(*options):
+        output = run_suite(tmp_path, "def test_quick(): pass\ndef test_slow(): pass", "selection", "-rp", *options)
+        return [line.partition("::")[2] for line in output.splitlines() if line.startswith("PASSED")]
+
+    assert passed("--tier=quick") == ["test_quick"] and not (tmp_path / "imported").exists()
+    shards = [passed("--tier=full", f"--shard={number}/2") for number in (1, 2)]
+    assert sorted(shards) == [["test_new"], ["test_slow"]]
+
+
+@pytest.mark.full
+def test_skipped_tests_are_grouped_by_the_missing_program(tmp_path):
+    source = "import pytest\n"
+    source += "".join(f"def test_{at}(): pytest.skip('no {name}')\n" for at, name in enumerate(["ip", "nft", "nft"]))
+    assert "   2  no nft\n   1  no ip\n" in run_suite(tmp_path, source, "skips")
