@@ -1,4 +1,4 @@
-# The quick tests, on the oldest and newest supported Python. `.ci/run` runs the rest, and needs Debian and root.
+# The quick tests on the oldest and newest supported Python, and `.ci/run` in shards. This has not run on GitHub yet.
 name: CI
 
 on:
@@ -27,5 +27,33 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
+      - name: Let Chromium create its sandbox # Ubuntu 24.04 denies user namespaces to ordinary users.
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make check check-js docs
       - run: make test
+
+  full:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1/4, 2/4, 3/4, 4/4]
+    container:
+      # `.ci/run` installs Debian's packages. The tests create network namespaces, and keep their files in memory.
+      image: debian:12
+      options: --init --privileged --tmpfs /dev/shm:rw,exec,size=8g
+    env:
+      LANG: C.UTF-8
+    steps:
+      - name: Install git, without which the checkout has no history
+        run: |
+          apt-get update -q
+          apt-get install -q -y --no-install-recommends ca-certificates git
+          git config --system safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      # The quick start boots machines with systemd-nspawn, which needs more of the host than a container has.
+      - run: .ci/run ${{ matrix.shard }} --ignore=tests/system/test_quick_start.py
