@@ -21,14 +21,21 @@ from collections.abc import Callable, Iterable, Mapping
 class Message(str):
     """English text that remembers its message id and values. Create one with :func:`_`."""
 
-    __slots__ = ("id", "values")
+    __slots__ = ("id", "values", "variants")
     id: str
     values: Mapping[str, object]
+    variants: Mapping[str, str]
+
+    def vary(self, **variant: str) -> Message:
+        """Add the message id for one situation, which :func:`adapt` selects. It may use the same placeholders."""
+        message = _(self.id)
+        message.variants = {**self.variants, **variant}
+        return message
 
     def format(self, /, *args: object, **values: object) -> Message:
         """Fill in the named placeholders. A value may itself be a message."""
         message = Message(self.id.format_map(values))
-        message.id, message.values = self.id, values
+        message.id, message.values, message.variants = self.id, values, self.variants
         return message
 
 
@@ -43,7 +50,7 @@ class _Composite(str):
 def _(message_id: str) -> Message:
     """Mark a string literal for translation. Placeholders are bare names: `{amount}`, without `!r` or a format spec."""
     message = Message(message_id)
-    message.id, message.values = message_id, {}
+    message.id, message.values, message.variants = message_id, {}, {}
     return message
 
 
@@ -57,13 +64,14 @@ def render(text: object, catalogue: Mapping[str, str]) -> str:
     return str(text)
 
 
-def substitute(text: str, variants: Mapping[str, Message]) -> str:
-    """Replace each message within `text` whose id is in `variants`. A variant may use the same placeholders."""
+def adapt(text: str, *situations: str) -> str:
+    """Word each message within `text` for the first of the `situations` for which it has a variant."""
     if isinstance(text, Message):
-        values = {name: substitute(one, variants) if isinstance(one, str) else one for name, one in text.values.items()}
-        return variants.get(text.id, text).format(**values)
+        values = {name: adapt(one, *situations) if isinstance(one, str) else one for name, one in text.values.items()}
+        variants = (_(text.variants[situation]) for situation in situations if situation in text.variants)
+        return next(variants, text).format(**values)
     if isinstance(text, _Composite):
-        parts = tuple(substitute(part, variants) for part in text.parts)
+        parts = tuple(adapt(part, *situations) for part in text.parts)
         return text if parts == text.parts else _compose(text.assemble, *parts)
     return text
 

@@ -61,6 +61,9 @@ BLANK_SLOT: Final = bytes(SIGNED_RECORD_BYTES)
 BLANK_HASH: Final = bytes(32)
 """Placeholder for the record hash of a blank wristband."""
 FIRST_SEQ: Final = 1
+_WORN_OUT: Final = _("replace this wristband at a till: it is worn out. Nothing was charged.").vary(
+    at_till="replace this wristband: it is worn out. Nothing was changed."
+)
 
 
 class NotEnoughBalance(LocalError):
@@ -260,11 +263,12 @@ def next_record(
         spent += amount_minor
     if max(balance, spent) > AMOUNT_MINOR_MAX:
         maximum = currency.format(AMOUNT_MINOR_MAX)
-        raise BalanceTooHigh(
-            _("enter a smaller amount: a wristband's limit is {amount}. Nothing was charged.").format(amount=maximum)
+        text = _("enter a smaller amount: a wristband's limit is {amount}. Nothing was charged.").vary(
+            no_charge="enter a smaller amount: a wristband's limit is {amount}. Nothing was changed."
         )
+        raise BalanceTooHigh(text.format(amount=maximum))
     if current is not None and current.seq >= CARD_SEQ_MAX:
-        raise CardWornOut(_("replace this wristband at a till: it is worn out. Nothing was charged."))
+        raise CardWornOut(_WORN_OUT)
     return WristbandRecord(
         card=card,
         event=event,
@@ -292,13 +296,12 @@ def check_capacity(record: WristbandRecord, currency: Currency) -> None:
         return
     if max(record.balance, record.offline_spent) > PACKED_AMOUNT_MINOR_MAX:
         maximum = currency.format(PACKED_AMOUNT_MINOR_MAX)
-        raise BalanceTooHigh(
-            _("enter a smaller amount: the limit for this type of wristband is {amount}. Nothing was charged.").format(
-                amount=maximum
-            )
+        text = _("enter a smaller amount: the limit for this type of wristband is {amount}. Nothing was charged.").vary(
+            no_charge="enter a smaller amount: a wristband's limit is {amount}. Nothing was changed."
         )
+        raise BalanceTooHigh(text.format(amount=maximum))
     if record.seq > PACKED_SEQ_MAX:
-        raise CardWornOut(_("replace this wristband at a till: it is worn out. Nothing was charged."))
+        raise CardWornOut(_WORN_OUT)
     if record.seq - record.allowance_seq > PACKED_TAPS_MAX or record.period > PACKED_PERIOD_MAX:
         raise AllowanceUsedUp(
             _(

@@ -2,11 +2,23 @@
 
 from __future__ import annotations
 
+from enum import StrEnum, auto
 from typing import Final
 
 from mesh.messages import _, with_console_text
 
-NOT_CHARGED: Final = _("Nothing was charged.")
+
+class Situation(StrEnum):
+    """What the display knows but a message's author does not. The values are the keywords of `Message.vary`."""
+
+    AT_TILL = auto()  # A bar would send the guest here.
+    FOR_TICKET = auto()  # A ticket's credit involves no cash.
+    FOR_VOID = auto()  # The void of a top-up is authorised as a payout.
+    NO_CHARGE = auto()  # The guest pays nothing for a void, credit, payout or transfer.
+    ON_PAGE = auto()  # Staff cannot type commands.
+
+
+NOT_CHARGED: Final = _("Nothing was charged.").vary(no_charge="Nothing was changed.")
 
 
 def type_or_touch(typed: str, button: str) -> str:

@@ -21,12 +21,13 @@ def python_sources() -> list[Path]:
 
 
 def extract() -> Catalog:
-    """Collect the `_()` messages of the pages and of every module that imports `mesh.messages`."""
+    """Collect the messages and variants of the pages and of every module that imports `mesh.messages`."""
     catalog = Catalog()
     scripts = [TREE / "reader/screen/texts.js", *sorted((TREE / "mesh").rglob("phone*.js"))]
     sources = [*(("javascript", path) for path in scripts), *(("python", path) for path in python_sources())]
+    keywords = {"_": None, "vary": None}
     for language, path in sources:
-        for _line, message_id, comments, _context in extract_from_file(language, path, {"_": None}, ["Translators:"]):
+        for _line, message_id, comments, _context in extract_from_file(language, path, keywords, ["Translators:"]):
             catalog.add(message_id, auto_comments=comments)
     return catalog
 

@@ -88,9 +88,10 @@ def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: C
     purchases = join(
         "; ", (join(": ", (str(index), describe_side(side, currency))) for index, side in enumerate(sides, 1))
     )
-    return _("It was copied. To dispute one of these, type 'reissue {number} not' and its number: {purchases}").format(
-        number=number, purchases=purchases
+    text = _("It was copied. To dispute one of these, type 'reissue {number} not' and its number: {purchases}").vary(
+        on_page="Wristband {number} was copied ({purchases}). To dispute purchases, cancel and tap that wristband"
     )
+    return text.format(number=number, purchases=purchases)
 
 
 def describe_side(side: Sequence[AccountLine], currency: Currency) -> str:
@@ -115,11 +116,14 @@ def missing_text(missing: Iterable[MissingWrite], writer_name: Callable[[bytes],
     absent = _(
         "Not synced yet: {entries}. Repeat the command after they sync to move the rest. If that device is lost, a "
         "manager can credit a top-up or a disputed purchase: see 'tapmesh cases history'"
+    ).vary(
+        on_page="Not synced yet: {entries}. After they sync, replace the wristband again to move the rest. If that "
+        "device is lost, ask a manager"
     )
     untrusted = _(
         "Recorded by a revoked or untrusted device: {entries}. If the guest made such a top-up, or did not make such a "
         "purchase, a manager can credit it: see 'tapmesh cases history'"
-    )
+    ).vary(on_page="Recorded by a revoked or untrusted device: {entries}. If the guest disagrees, ask a manager")
     texts = ((absent, entries[False]), (untrusted, entries[True]))
     return join(". ", (text.format(entries=join("; ", listed)) for text, listed in texts if listed))
 

@@ -32,7 +32,9 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
         return join(". ", (caption, _deduction(account, currency)))
     if not account.shortfall_minor:
         return caption
-    shortfall = _("It shows {amount} too little: a till can sync the balance.")
+    shortfall = _("It shows {amount} too little: a till can sync the balance.").vary(
+        at_till="It shows {amount} too little: sync its balance."
+    )
     return join(". ", (caption, shortfall.format(amount=currency.format(account.shortfall_minor))))
 
 

@@ -15,8 +15,7 @@ from mesh.payments.views.wristbands.standing import TapRef
 from mesh.shell.system.output import Json
 from reader.display import assistance, balance_text, payment_text, prompts
 from reader.display.correction_text import correction_prompt, correction_result
-from reader.display.notices import TAP_NOTICES, operation_variant
-from reader.display.variants import in_context
+from reader.display.notices import TAP_NOTICES, in_context, operation_variant
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import (
     BALANCE_SYNC,

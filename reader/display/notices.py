@@ -6,12 +6,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from mesh.core.kinds import Operation
-from mesh.messages import Message, _, sentences, with_console_text
+from mesh.core.kinds import Operation, Role
+from mesh.messages import Message, _, adapt, sentences, with_console_text
 from reader.display.panel_parts import Light, Sound
-from reader.messages import NOT_CHARGED, type_or_touch
-from reader.orders.operations import PAYS_GUEST, Handover, operation_info
-from reader.tap.events import AnyNotice, TapNotice
+from reader.messages import NOT_CHARGED, Situation, type_or_touch
+from reader.orders.intent import Basket, Intent
+from reader.orders.operations import PAYS_GUEST, TOP_UP_VOID, TOP_UPS, Handover, operation_info
+from reader.payments.abilities import Abilities
+from reader.tap.events import Amber, AnyNotice, TapNotice
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,18 +36,25 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("Please remove your wristband."),
     ),
     TapNotice.WAITED_TOO_LONG: NoticeStyle(
-        _("{order} timed out. If the guest is still here, enter it again. Nothing was charged."),
+        _("{order} timed out. If the guest is still here, enter it again. Nothing was charged.").vary(
+            no_charge="{order} timed out. If the guest is still here, enter it again. Nothing was changed."
+        ),
         _("TIMED OUT"),
         NOT_CHARGED,
         light=Light.PLAIN,
     ),
     TapNotice.CANCELLED: NoticeStyle(
-        _("{order} cancelled. Nothing was charged."), _("CANCELLED"), NOT_CHARGED, light=Light.PLAIN
+        _("{order} cancelled. Nothing was charged.").vary(no_charge="{order} cancelled. Nothing was changed."),
+        _("CANCELLED"),
+        NOT_CHARGED,
+        light=Light.PLAIN,
     ),
     TapNotice.NOT_WITHOUT_WRISTBAND: NoticeStyle(
         _(
             "Tap the wristband again before you return any money: it may already have the {order}. You can serve other "
             "guests meanwhile."
+        ).vary(
+            for_ticket="Tap the wristband again: it may already have the {order}. You can serve other guests meanwhile."
         ),
         _("TAP AGAIN"),
         _("Please tap your wristband again."),
@@ -58,12 +67,16 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.MONEY_KEPT: NoticeStyle(
-        _("Leave the money in the till. The {order} is recorded once the wristband shows it at a bar or till."),
-        _("MONEY KEPT"),
+        _("Leave the money in the till. The {order} is recorded once the wristband shows it at a bar or till.").vary(
+            for_ticket="The {order} is recorded once the wristband shows it at a bar or till."
+        ),
+        _("MONEY KEPT").vary(for_ticket="WRISTBAND KEPT"),
         light=Light.PLAIN,
     ),
     TapNotice.MONEY_RETURNED: NoticeStyle(
-        _("{order} cancelled. It will not be paid out, even if the wristband shows it."),
+        _("{order} cancelled. It will not be paid out, even if the wristband shows it.").vary(
+            for_ticket="{order} cancelled. Destroy that wristband, then scan the ticket again."
+        ),
         _("CANCELLED"),
         light=Light.PLAIN,
     ),
@@ -76,28 +89,41 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     TapNotice.NOTHING_TO_CANCEL: NoticeStyle(_("There is no order to cancel."), _("NO ORDER"), light=Light.PLAIN),
     TapNotice.NOTHING_TO_ANSWER: NoticeStyle(_("There is nothing to confirm."), _("NOTHING TO DO"), light=Light.PLAIN),
     TapNotice.HOLD_AGAIN: NoticeStyle(
-        _("{order} is not finished: tap the SAME wristband again, or cancel. It will not be charged twice."),
+        _("{order} is not finished: tap the SAME wristband again, or cancel. It will not be charged twice.").vary(
+            no_charge="{order} is not finished: tap the SAME wristband again, or cancel. It will not count twice."
+        ),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.UNFINISHED_AT_START: NoticeStyle(
-        _("{order} was interrupted: tap the same wristband again, or cancel. It will not be charged twice.")
+        _("{order} was interrupted: tap the same wristband again, or cancel. It will not be charged twice.").vary(
+            no_charge="{order} was interrupted: tap the same wristband again, or cancel. It will not count twice."
+        )
     ),
     TapNotice.ANOTHER_WRISTBAND: NoticeStyle(
-        _("Tap the first wristband again, or cancel: the {order} is not finished. Nothing was charged to this one."),
+        _(
+            "Tap the first wristband again, or cancel: the {order} is not finished. Nothing was charged to this one."
+        ).vary(
+            no_charge="Tap the first wristband again, or cancel: the {order} is not finished. This one was not changed."
+        ),
         _("WRONG WRISTBAND"),
-        _("Nothing was charged to this wristband."),
+        _("Nothing was charged to this wristband.").vary(no_charge="This wristband was not changed."),
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CANNOT_FOLLOW: NoticeStyle(
-        _("Cancel, and send the guest to a till. It is not known whether the {order} was charged."),
-        _("ASK AT A TILL"),
-        _("Please ask for help at a till."),
+        _("Cancel, and send the guest to a till. It is not known whether the {order} was charged.").vary(
+            at_till="Cancel, and tap the wristband again to check its balance. It is not known whether the {order} was "
+            "completed."
+        ),
+        _("ASK AT A TILL").vary(at_till="CHECK WRISTBAND"),
+        _("Please ask for help at a till.").vary(at_till="One moment, please."),
         sound=Sound.DECLINED,
     ),
     TapNotice.EARLIER_ORDER_NOT_CHARGED: NoticeStyle(
-        _("An earlier, unfinished {order} has been cancelled. It was not charged."),
+        _("An earlier, unfinished {order} has been cancelled. It was not charged.")
+        .vary(no_charge="An earlier, unfinished {order} has been cancelled.")
+        .vary(for_ticket="An earlier {order} did not reach this wristband. Scan that ticket again."),
         _("NOT CHARGED"),
-        _("An earlier order was not charged."),
+        _("An earlier order was not charged.").vary(no_charge="Nothing was changed."),
         light=Light.PLAIN,
     ),
     TapNotice.PAID_BEFORE_RESTART: NoticeStyle(
@@ -109,9 +135,13 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CHECK_NEEDED: NoticeStyle(
-        _("{order}: tap the SAME wristband again in a moment. An online check is in progress. Nothing was charged."),
+        _(
+            "{order}: tap the SAME wristband again in a moment. An online check is in progress. Nothing was charged."
+        ).vary(no_charge="{order}: tap the SAME wristband again in a moment. An online check is in progress."),
         _("ONE MOMENT"),
-        _("Your wristband is being checked. Nothing was charged."),
+        _("Your wristband is being checked. Nothing was charged.").vary(
+            no_charge="One moment, please: your wristband is being checked."
+        ),
     ),
     TapNotice.CHECK_ANSWERED: NoticeStyle(
         _("{order}: tap the SAME wristband again. The online check is complete."),
@@ -120,9 +150,13 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CHECK_UNANSWERED: NoticeStyle(
-        _("{order}: take another payment, or cancel. The online check timed out. Nothing was charged."),
+        _("{order}: take another payment, or cancel. The online check timed out. Nothing was charged.").vary(
+            no_charge="{order}: cancel, and try again when the network is back. The online check timed out."
+        ),
         _("NO CONNECTION"),
-        _("Nothing was charged. Please pay another way, or try another bar."),
+        _("Nothing was charged. Please pay another way, or try another bar.").vary(
+            no_charge="Your wristband cannot be checked right now. Please come back later, or ask at the office."
+        ),
         sound=Sound.DECLINED,
     ),
     TapNotice.CREDITED: NoticeStyle(
@@ -268,6 +302,18 @@ def notice_style(notice: AnyNotice, operation: Operation | None = None) -> Notic
     return NoticeStyle(notice.staff, notice.title, notice.attendee)
 
 
+def in_context(text: str, tap: Basket | Intent | Amber | None, abilities: Abilities) -> str:
+    """Adapt a text about a tap to this register's roles and to the operation, in that order of precedence."""
+    situations = [Situation.AT_TILL] if Role.TILL in abilities.roles else []
+    if tap is not None and (tap.is_ticket if isinstance(tap, Amber) else tap.credit is not None):
+        situations.append(Situation.FOR_TICKET)
+    elif tap is None or tap.operation in {None, Operation.SALE, *TOP_UPS}:
+        return adapt(text, *situations)
+    if tap.info is TOP_UP_VOID:
+        situations.append(Situation.FOR_VOID)
+    return adapt(text, *situations, Situation.NO_CHARGE)
+
+
 CONFIRM_SERVED: Final = type_or_touch("type 'served'", _("Done"))
 
 
@@ -282,7 +328,9 @@ def operation_variant(
             answers = with_console_text(_("Touch Yes if it did, or No."), "Type 'served' if it did, or 'not-served'.")
             return sentences(question.format(order=order), answers)
         case TapNotice.PAID_BEFORE_RESTART if is_void:
-            text = _("{order} was completed before the restart. Return any cash still owed, then {confirm}.")
+            text = _("{order} was completed before the restart. Return any cash still owed, then {confirm}.").vary(
+                for_ticket="{order} was completed before the restart. Do not repeat it. To continue, {confirm}."
+            )
         case TapNotice.PAID_BEFORE_RESTART if operation is Operation.PAYOUT:
             text = _(
                 "{order} was completed before the restart. Hand over the cash if you have not already, then {confirm}."
@@ -296,7 +344,7 @@ def operation_variant(
         case TapNotice.CHECK_UNANSWERED if operation is Operation.PAYOUT:
             text = _(
                 "{order}: do not pay out. Cancel, and try again when the network is back. The online check timed out."
-            )
+            ).vary(for_void="{order}: cancel, and try again when the network is back. The online check timed out.")
         case _:
             return ""
     return text.format(order=order, confirm=CONFIRM_SERVED)

@@ -13,17 +13,16 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.messages import _, capitalise, sentences, with_full_stop
+from mesh.messages import _, adapt, capitalise, sentences, with_full_stop
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.backlog import Backlog
 from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
 from reader.display.correction_text import correction_prompt, correction_result
 from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of
-from reader.display.notices import CONFIRM_SERVED, notice_style, operation_variant
+from reader.display.notices import CONFIRM_SERVED, in_context, notice_style, operation_variant
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
-from reader.display.variants import for_ticket, in_context
-from reader.messages import NOT_CHARGED
+from reader.messages import NOT_CHARGED, Situation
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import BALANCE_SYNC, CREDIT, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
 from reader.payments.abilities import ALL_ABILITIES, Abilities
@@ -138,8 +137,12 @@ def steady_panel(
             return _armed(phase, currency, abilities)
         case Unfinished(intent=intent):
             amount, choices = _amount(intent.amount_minor, currency), (Choice.CANCEL,)
-            attendee = _("Please tap the same wristband again. You will not be charged twice.")
-            staff = _("Tap the SAME wristband again, or cancel. It will not be charged twice.")
+            attendee = _("Please tap the same wristband again. You will not be charged twice.").vary(
+                no_charge="Please tap your wristband again."
+            )
+            staff = _("Tap the SAME wristband again, or cancel. It will not be charged twice.").vary(
+                no_charge="Tap the SAME wristband again, or cancel. It will not count twice."
+            )
             for_guest, for_staff = (in_context(text, intent, abilities) for text in (attendee, staff))
             return Panel(Light.AMBER, _("TAP AGAIN"), amount, for_guest, for_staff, choices)
         case ConfirmingServed(intent=intent):
@@ -246,7 +249,7 @@ def _paid_before_restart(intent: Intent, currency: Currency, choices: tuple[str,
     order, amount = order_text(intent, currency), _amount(intent.amount_minor, currency)
     notice, is_void = TapNotice.PAID_BEFORE_RESTART, intent.info is TOP_UP_VOID
     if variant := operation_variant(notice, intent.operation, order, is_refund=intent.is_refund, is_void=is_void):
-        variant = for_ticket(variant) if intent.credit else variant
+        variant = adapt(variant, Situation.FOR_TICKET) if intent.credit else variant
         staff = sentences(capitalise(variant), payment_text.cash_text(intent.cash_minor, currency))
         return Panel(Light.AMBER, _("ALREADY DONE"), amount, _("Already completed."), staff, choices)
     text = _("Serve the order, then {confirm}. The {order} was paid before the restart.")

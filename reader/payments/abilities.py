@@ -65,4 +65,6 @@ class Abilities:
 
 
 ALL_ABILITIES: Final = Abilities()
-NO_ANTENNA: Final = _("no NFC reader is set up here: start with --device")
+NO_ANTENNA: Final = _("no NFC reader is set up here: start with --device").vary(
+    on_page="no NFC reader is set up here: ask a manager"
+)

@@ -33,7 +33,9 @@ class BankCardHandler(handler.PaymentHandler):
     )
 
     def obstacle(self, abilities: Abilities) -> str:
-        text = _("no card terminal is set up here: set card_terminal in device.toml, or use --card-terminal")
+        text = _("no card terminal is set up here: set card_terminal in device.toml, or use --card-terminal").vary(
+            on_page="no card terminal is set up here: ask a manager"
+        )
         return "" if abilities.has_card_terminal else text
 
     def pay(

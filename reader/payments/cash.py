@@ -49,7 +49,9 @@ class CashHandler(handler.PaymentHandler):
     opens_drawer = True
 
     def obstacle(self, abilities: Abilities) -> str:
-        text = _("open the drawer before you take cash: enter the float, like 'float 100'")
+        text = _("open the drawer before you take cash: enter the float, like 'float 100'").vary(
+            on_page="open the drawer first: touch More, Cash drawer, Open drawer"
+        )
         return "" if abilities.has_open_drawer else text
 
     def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:

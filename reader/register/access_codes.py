@@ -124,7 +124,7 @@ async def check_proof(device: Device, card: bytes, proof: Proof) -> bool:
         text = _(
             "ask the guest for the access code, and type 'reissue {number} code' and the code. Without it, a manager "
             "can type 'reissue {number} override' and the manager's PIN. Nothing was changed"
-        )
+        ).vary(on_page="try again, and enter the access code of wristband {number}. Nothing was changed")
         raise RegisterError(text.format(number=number))
     await check_manager_pin(device, proof.manager_pin)
     return True

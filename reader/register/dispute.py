@@ -103,13 +103,15 @@ def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:
 def _named_side(device: Device, card: bytes, side_number: str) -> SpendBranch:
     sides, number = disputed_sides(device.cards, card), wristband_number(card)
     if not sides:
-        raise CannotReimburse(
-            _(
-                "no copy of wristband {number} has been detected, so there is nothing to dispute. 'reissue {number}' "
-                "moves the remaining balance. A manager can credit purchases that the guest did not make: see 'tapmesh "
-                "cases history {number}'. Nothing was changed"
-            ).format(number=number)
+        text = _(
+            "no copy of wristband {number} has been detected, so there is nothing to dispute. 'reissue {number}' "
+            "moves the remaining balance. A manager can credit purchases that the guest did not make: see 'tapmesh "
+            "cases history {number}'. Nothing was changed"
+        ).vary(
+            on_page="no copy of wristband {number} has been detected. Replace it without a dispute, or ask a manager. "
+            "Nothing was changed"
         )
+        raise CannotReimburse(text.format(number=number))
     if not side_number.isdecimal() or not 1 <= int(side_number) <= len(sides):
         raise CannotReimburse(
             _(
@@ -126,12 +128,14 @@ def _is_credited_by_manager(device: Device, card: bytes, side: SpendBranch) -> b
     conflict = next(conflict for conflict in account.conflicts if conflict.consumed == side.consumed)
     decisions = [signed.body for signed in covering_decisions(account, conflict)]
     if decisions and not any(one.kept and side.taps[0].written in one.seen for one in decisions):
-        raise CannotReimburse(
-            _(
-                "a manager has decided not to reimburse these purchases: see 'tapmesh cases show {number}'. 'reissue "
-                "{number}' moves the remaining balance. Nothing was changed"
-            ).format(number=wristband_number(card))
+        text = _(
+            "a manager has decided not to reimburse these purchases: see 'tapmesh cases show {number}'. 'reissue "
+            "{number}' moves the remaining balance. Nothing was changed"
+        ).vary(
+            on_page="a manager has decided not to reimburse these purchases. Replace wristband {number} without a "
+            "dispute. Nothing was changed"
         )
+        raise CannotReimburse(text.format(number=wristband_number(card)))
     return bool(decisions)
 
 
@@ -145,12 +149,14 @@ def _withdrawal(device: Device, card: bytes, existing: Reimbursement) -> EntryDr
     """Build the ABORT entry for an earlier reimbursement, which only its author may sign."""
     number, log_id = wristband_number(card), device.cards.log_ids()[existing.log]
     if log_id not in device.history:
-        raise CannotReimburse(
-            _(
-                "the other purchases were already disputed at {device}. 'reissue {number}' moves the balance. If that "
-                "dispute was a mistake, a manager can resolve the case: see 'tapmesh cases show {number}'. Nothing was "
-                "changed"
-            ).format(device=author_name(device, log_id), number=number)
+        text = _(
+            "the other purchases were already disputed at {device}. 'reissue {number}' moves the balance. If that "
+            "dispute was a mistake, a manager can resolve the case: see 'tapmesh cases show {number}'. Nothing was "
+            "changed"
+        ).vary(
+            on_page="the other purchases were already disputed at {device}. Replace wristband {number} without a "
+            "dispute, or ask a manager. Nothing was changed"
         )
+        raise CannotReimburse(text.format(device=author_name(device, log_id), number=number))
     body = AbortBody(existing.entry_id, existing.entry_id + bytes(HASH_PREFIX_BYTES))
     return EntryDraft(Lane.MONEY, Kind.ABORT, body.encode())

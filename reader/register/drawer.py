@@ -80,7 +80,10 @@ class Drawer:
         """Record the opening float and start accepting cash. `before` runs only if the float is accepted."""
         async with self._lock:
             if self.state.is_open:
-                raise RegisterError(_("the drawer is already open: add cash with 'put in 20'. Nothing was changed"))
+                text = _("the drawer is already open: add cash with 'put in 20'. Nothing was changed").vary(
+                    on_page="the drawer is already open: to add cash, touch Cash in. Nothing was changed"
+                )
+                raise RegisterError(text)
             cashier, drafts = _authorise_float(await self.day(), authorise)
             if before is not None:
                 await before()
@@ -93,7 +96,10 @@ class Drawer:
         """Record cash that is put in or taken out other than by a sale."""
         async with self._lock:
             if not self.state.is_open:
-                raise RegisterError(_("open the drawer first: enter the float, like 'float 100'. Nothing was changed"))
+                text = _("open the drawer first: enter the float, like 'float 100'. Nothing was changed").vary(
+                    on_page="open the drawer first: touch More, Cash drawer, Open drawer"
+                )
+                raise RegisterError(text)
             giveaway = authorise({GiveawayReason.CASH_OUT: amount_minor} if action is TillAction.TAKE_OUT else {})
             body = TillBody(action, giveaway.cashier, amount_minor, note)
             await self._append(body, self.state, giveaway_drafts(giveaway))
@@ -138,12 +144,14 @@ class Drawer:
         if day.is_empty and not self.state.is_open:
             raise RegisterError(_("there have been no transactions since the last count. Nothing was changed"))
         if abs(day.expected_minor) > TOTAL_MINOR_MAX:
-            raise RegisterError(
-                _(
-                    "the expected cash is too large to record: correct the wrong amount with 'put in' or 'take out'. "
-                    "Nothing was changed"
-                )
+            text = _(
+                "the expected cash is too large to record: correct the wrong amount with 'put in' or 'take out'. "
+                "Nothing was changed"
+            ).vary(
+                on_page="the expected cash is too large to record: correct the wrong amount with Cash in or Cash out. "
+                "Nothing was changed"
             )
+            raise RegisterError(text)
         _write_till(body, replace(self.state, is_open=False), writer)
         return True
 

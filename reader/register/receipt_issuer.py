@@ -55,12 +55,18 @@ class ReceiptIssuer:
             text = _(
                 "receipt {number} was issued twice, before and after this register was restored. Nothing was changed. "
                 "Check the guest's receipt, and use 'take out' for cash or 'refund' at a till"
+            ).vary(
+                on_page="receipt {number} was issued twice, before and after this register was restored. Check the "
+                "guest's receipt, and use Cash out, or Credit without receipt at a till. Nothing was changed"
             )
             raise RegisterError(text.format(number=receipt_id))
         if self._may_lack_entries_about(recorded):
             text = _(
                 "this register has lost records, and cannot tell whether receipt {number} was refunded. Nothing was "
                 "changed. Let it sync. If the records are gone for good, use 'take out' for cash or 'refund' at a till"
+            ).vary(
+                on_page="let this register sync: it cannot tell whether receipt {number} was refunded. If its records "
+                "are gone for good, use Cash out, or Credit without receipt at a till. Nothing was changed"
             )
             raise RegisterError(text.format(number=receipt_id))
         return recorded

@@ -183,12 +183,16 @@ def _refuse_if_moved_twice(device: Device, card: bytes) -> None:
     doubled = [conflict for conflict in conflicts if conflict.card != card]
     if doubled:
         tills = join_with_word(_("and"), sorted({author_name(device, tap.log_id) for tap in doubled[0].taps}))
+        text = _(
+            "ask a manager: the balance of wristband {number} came from {origin}, which was replaced twice, at "
+            "{tills}, so both replacements are blocked. See 'tapmesh cases show {origin}'. Once the other one is "
+            "unblocked, 'reissue {origin}' moves what is left. Nothing was changed"
+        ).vary(
+            on_page="ask a manager: the balance of wristband {number} came from {origin}, which was replaced twice, at "
+            "{tills}. Nothing was changed"
+        )
         raise CannotReissue(
-            _(
-                "ask a manager: the balance of wristband {number} came from {origin}, which was replaced twice, at "
-                "{tills}, so both replacements are blocked. See 'tapmesh cases show {origin}'. Once the other one is "
-                "unblocked, 'reissue {origin}' moves what is left. Nothing was changed"
-            ).format(number=wristband_number(card), origin=wristband_number(doubled[0].card), tills=tills)
+            text.format(number=wristband_number(card), origin=wristband_number(doubled[0].card), tills=tills)
         )
 
 

@@ -38,12 +38,13 @@ from typing import Final
 
 from mesh.errors import PeerError
 from mesh.limits import SCREEN_NUMBER_DIGITS_MAX
+from mesh.messages import adapt
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.web.http import Request
 from mesh.web.pages import SHARED_FILES
 from reader.display.panel_parts import ScreenState
 from reader.display.translation import Translator
-from reader.display.variants import on_page
+from reader.messages import Situation
 from reader.orders.order_id import ORDER_ID_BYTES
 from reader.payments.table import HANDLERS_BY_COMMAND
 
@@ -126,7 +127,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "unit": unit,
             "amount": digits,
             "attendee": translate(panel.attendee),
-            "staff": translate(on_page(panel.staff)),
+            "staff": translate(adapt(panel.staff, Situation.ON_PAGE)),
             "choices": panel.choices,
             "offers": [(translate(name), command) for name, command in panel.offers],
             "part": panel.progress,

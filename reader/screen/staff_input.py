@@ -16,7 +16,7 @@ from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import _, message_of
 from mesh.payments.running.device import Device
 from mesh.payments.service.notice_text import author_name
-from reader.display.variants import in_context
+from reader.display.notices import in_context
 from reader.orders.intent import Basket
 from reader.orders.pricing import at_current_prices, price_open_amount
 from reader.payments.abilities import Abilities

@@ -82,7 +82,12 @@ class UnexpectedTapEvent(LocalError):
     """The event is not allowed in the current phase, which is a bug in the caller."""
 
 
-_CHARGE_UNKNOWN: Final = _("Cancel, and send the guest to a till. It is not known whether this order was charged.")
+_CHARGE_UNKNOWN: Final = _(
+    "Cancel, and send the guest to a till. It is not known whether this order was charged."
+).vary(
+    at_till="Cancel, and tap the wristband again to check its balance. It is not known whether this order was "
+    "completed."
+)
 
 
 def _needs_confirmation(intent: Intent) -> bool:
@@ -374,7 +379,7 @@ def _resume_torn_tap(state: TapState, intent: Intent, read: WristbandRead, conte
                 DeclineReason.SPENT_ELSEWHERE,
                 _("Enter the order again: this wristband was used at another reader in the meantime."),
                 _("Please tap your wristband again when asked."),
-                charge_status=_("Nothing was charged here."),
+                charge_status=_("Nothing was charged here.").vary(no_charge="Nothing was changed."),
             )
             return abort(state, Aborting(intent, AbortReason.SPENT_ELSEWHERE, refusal=refusal))
         case TornTapVerdict.NOT_WRITTEN:

@@ -177,7 +177,9 @@ def _commit_unconfirmed(state: TapState, intent: Intent, context: TapContext) ->
 
 
 def _remedy(intent: Intent) -> str:
-    text = _("If that wristband is lost or was replaced, 'reissue {number}' at a till moves its balance.")
+    text = _("If that wristband is lost or was replaced, 'reissue {number}' at a till moves its balance.").vary(
+        on_page="If wristband {number} is lost, a till can move its balance with Replace wristband."
+    )
     return text.format(number=wristband_number(intent.card))
 
 

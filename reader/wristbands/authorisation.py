@@ -148,23 +148,31 @@ def _check_readable(presented: PresentedWristband, terms: VenueTerms) -> TapRefu
         case InconsistentWristband():
             return TapRefusal(
                 DeclineReason.SLOTS_DISAGREE,
-                _("Send the guest to a till: the data on this wristband is damaged."),
+                _("Send the guest to a till: the data on this wristband is damaged.").vary(
+                    at_till="Replace this wristband: its data is damaged."
+                ),
             )
         case UnreadableWristband(unproven=None, version=version) if version == PACKED_VERSION:
             return TapRefusal(
                 DeclineReason.OVERWRITTEN,
-                _("Send the guest to a till: this wristband is from another event, or was overwritten."),
+                _("Send the guest to a till: this wristband is from another event, or was overwritten.").vary(
+                    at_till="Replace this wristband: it is from another event, or was overwritten."
+                ),
             )
         case UnreadableWristband(unproven=None):
             return TapRefusal(
                 DeclineReason.UNREADABLE,
-                _("Tap again, or send the guest to a till: this wristband cannot be read."),
+                _("Tap again, or send the guest to a till: this wristband cannot be read.").vary(
+                    at_till="Tap again, or replace this wristband: it cannot be read."
+                ),
             )
         case UnreadableWristband(unproven=record):
             assert record is not None
             return _check_origin(record, presented.card, terms) or TapRefusal(
                 DeclineReason.UNKNOWN_WRITER,
-                _("Send the guest to a till, or let this reader sync: the wristband was used at an unknown device."),
+                _(
+                    "Send the guest to a till, or let this reader sync: the wristband was used at an unknown device."
+                ).vary(at_till="Let this till sync, or replace the wristband: it was used at an unknown device."),
                 detail=f"last written with key {record.reader.hex()}",
             )
 
@@ -195,7 +203,10 @@ def _check_standing(
     if standing.replaced_by is not None:
         text = _("Do not serve. Keep this wristband for its owner: it has been replaced.")
         refusal = with_evidence(DeclineReason.REPLACED, text, "balance moved", standing.replaced_by)
-        return replace(refusal, attendee=_("This wristband has been replaced. Please ask at a till."))
+        attendee = _("This wristband has been replaced. Please ask at a till.").vary(
+            at_till="This wristband has been replaced."
+        )
+        return replace(refusal, attendee=attendee)
     if standing.is_paid_out:
         text = _("Do not serve or pay out. This wristband's balance was paid to a bank account or donated.")
         return TapRefusal(DeclineReason.PAID_OUT, text, _("This wristband's balance has been paid out."))
@@ -205,15 +216,21 @@ def _check_standing(
         return TapRefusal(DeclineReason.COPY, _("Do not serve. A manager has confirmed that this wristband is a copy."))
     if standing.unvouched is not None and (presented.settlement.omits_sales or not _is_within_account(presented)):
         problem = _("This wristband was last used at {device}, which is out of service.")
-        advice = _("Send the guest to a till, or let this reader sync.")
+        advice = _("Send the guest to a till, or let this reader sync.").vary(
+            at_till="Let this till sync, or replace the wristband."
+        )
         return TapRefusal(DeclineReason.UNVOUCHED, sentences(advice, problem.format(device=standing.unvouched)))
     if standing.consumed_by is not None:
-        text = _("Do not serve. Send the guest to a till: this wristband is out of date and may be a copy.")
+        text = _("Do not serve. Send the guest to a till: this wristband is out of date and may be a copy.").vary(
+            at_till="Do not serve. Replace this wristband: it is out of date and may be a copy."
+        )
         return with_evidence(
             DeclineReason.OLDER_STATE, text, "it shows an older state than the tap", standing.consumed_by
         )
     if standing.sibling is not None:
-        text = _("Do not serve. Send the guest to a till: this wristband was copied.")
+        text = _("Do not serve. Send the guest to a till: this wristband was copied.").vary(
+            at_till="Do not serve. Replace this wristband: it was copied."
+        )
         return with_evidence(DeclineReason.COPY, text, "its previous state was also used", standing.sibling)
     return None
 
@@ -231,9 +248,13 @@ def _blocked(
     if standing.at_risk_minor:
         detail += f"; {terms.currency.format(standing.at_risk_minor)} at risk"
     if any(conflict.card == card for conflict in standing.conflicts):
-        text = _("Do not serve. Send the guest to a till: this wristband is blocked because it was copied.")
+        text = _("Do not serve. Send the guest to a till: this wristband is blocked because it was copied.").vary(
+            at_till="Do not serve. Replace this wristband: it is blocked because it was copied."
+        )
     else:  # Its balance came from a wristband that was replaced twice.
-        text = _("Do not serve. Send the guest to a till: this wristband is blocked.")
+        text = _("Do not serve. Send the guest to a till: this wristband is blocked.").vary(
+            at_till="Do not serve. Send the guest to the office: this wristband is blocked."
+        )
     return TapRefusal(DeclineReason.HELD, text, taps=taps, detail=detail)
 
 

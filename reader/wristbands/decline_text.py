@@ -14,7 +14,7 @@ from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.wristbands.caps import TillCap, TillTotals
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 
-GO_TO_TILL: Final = _("Please take your wristband to a till for help.")
+GO_TO_TILL: Final = _("Please take your wristband to a till for help.").vary(at_till="One moment, please.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +55,13 @@ def above_cap(
             staff = _(
                 "Do not pay out. Send the guest to another till: this one has {remaining} left of its {cap} payout "
                 "limit."
+            ).vary(
+                for_void="Send the guest to the office: this till has {remaining} left of its {cap} limit for payouts "
+                "and voids."
             )
-            attendee = _("This till has reached its payout limit. Please go to another till.")
+            attendee = _("This till has reached its payout limit. Please go to another till.").vary(
+                for_void="Please ask at the office."
+            )
         case _:
             assert_never(cap)
     cap_minor: int = getattr(caps, cap.value)
@@ -86,7 +91,7 @@ _LIMITS: Final[Mapping[Limit, str]] = {
 }
 _CEILINGS: Final[Mapping[Operation, str]] = {
     Operation.TOP_UP: _("The balance would be above the offline spending limit"),
-    Operation.PAYOUT: _("This payout needs an online check"),
+    Operation.PAYOUT: _("This payout needs an online check").vary(for_void="This void needs an online check"),
     Operation.REISSUE: _("This transfer needs an online check"),
 }
 """Variants of the `Limit.CEILING` text for operations other than a sale."""
@@ -120,9 +125,11 @@ _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
         unknown=_("Take no money. Send the guest to the office."),
     ),
     Operation.PAYOUT: _OfflineAdvice(
-        staff=_("Do not pay out. Try again later, or send the guest to the office."),
+        staff=_("Do not pay out. Try again later, or send the guest to the office.").vary(
+            for_void="Try again later, or send the guest to the office."
+        ),
         attendee=_("Your wristband cannot be checked right now. Please come back later, or ask at the office."),
-        unknown=_("Do not pay out. Send the guest to the office."),
+        unknown=_("Do not pay out. Send the guest to the office.").vary(for_void="Send the guest to the office."),
     ),
     Operation.REISSUE: _OfflineAdvice(
         staff=_("Try again later, or send the guest to a till that is online."),
@@ -165,8 +172,8 @@ def check_unanswered(operation: Operation, limit: Limit, settlement: SettlementS
 
 
 def check_refused(operation: Operation, verdict: CheckVerdict) -> DeclineText:
-    is_sale = operation is Operation.SALE
-    action = _("Do not serve. Send the guest to a till.") if is_sale else _("Do not take or pay out any money.")
+    for_sale = _("Do not serve. Send the guest to a till.").vary(at_till="Do not serve. Send the guest to the office.")
+    action = for_sale if operation is Operation.SALE else _("Do not take or pay out any money.")
     return DeclineText(sentences(action, _VERDICTS[verdict]), GO_TO_TILL)
 
 
@@ -178,10 +185,14 @@ def above_ledger_balance(operation: Operation, balance: str, *, omits_sales: boo
             staff = _("Send the guest to a till at another site: the old wristband's account has only {balance}.")
         attendee = _("Your account balance is {balance}. One moment, please.")
     elif operation is Operation.PAYOUT:
-        staff = _("Do not pay out. Send the guest to the office: this wristband's account has only {balance}.")
+        staff = _("Do not pay out. Send the guest to the office: this wristband's account has only {balance}.").vary(
+            for_void="Send the guest to the office: this wristband's account has only {balance}."
+        )
         attendee = _("Your account balance is only {balance}. Please ask at the office.")
     else:
-        staff = _("Reduce the order, or send the guest to a till: this wristband's account has only {balance}.")
+        staff = _("Reduce the order, or send the guest to a till: this wristband's account has only {balance}.").vary(
+            at_till="Reduce the order, or send the guest to the office: this wristband's account has only {balance}."
+        )
         attendee = _("Your account balance is {balance}. If that is wrong, please ask at a till.")
     return DeclineText(staff.format(balance=balance), attendee.format(balance=balance))
 

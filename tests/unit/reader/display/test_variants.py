@@ -1,33 +1,53 @@
 """Messages fit the operation, the register's roles and the kind of screen."""
 
+import ast
 import re
 
 import pytest
 
 from mesh.core.kinds import Operation, Role
-from mesh.messages import _, render, sentences, substitute
-from reader.display import variants
+from mesh.messages import _, adapt, render, sentences
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel, transient_panel
 from reader.display.translation import message_ids
+from reader.messages import Situation
 from reader.payments.abilities import Abilities
 from tests.support.register.checkout import EUR, World, reds
-
-TABLES = (variants._WITHOUT_CHARGE, variants._FOR_VOID, variants._AT_A_TILL, variants._ON_PAGE)
-
-
-def test_every_variant_replaces_a_message_and_needs_no_other_values():
-    known = set(message_ids())
-    for message_id, variant in (item for table in TABLES for item in table.items()):
-        assert message_id in known
-        assert set(re.findall(r"{\w+}", variant.id)) <= set(re.findall(r"{\w+}", message_id))
-    assert not any("'" in variant.replace("'s ", " ") for variant in variants._ON_PAGE.values())
+from tools.texts import python_sources
 
 
-def test_substituted_text_stays_translatable():
-    text = sentences(_("{a}!").format(a=_("x {n}").format(n="{1}")), "x {n}")
-    changed = substitute(text, {"x {n}": _("y {n}")})
-    assert (changed, render(changed, {"y {n}": "z {n}"})) == ("y {1}! x {n}", "z {1}! x {n}")
+def variants_in_source():
+    """Yield the message id, the situation and the variant of each call of `vary`."""
+    sources = (path.read_text("utf-8") for path in python_sources())
+    for call in (node for source in sources if ".vary(" in source for node in ast.walk(ast.parse(source))):
+        if isinstance(call, ast.Call) and getattr(call.func, "attr", None) == "vary":
+            (keyword,) = call.keywords  # Babel extracts only the first.
+            message = call
+            while isinstance(message.func, ast.Attribute):
+                message = message.func.value
+            yield message.args[0].value, Situation(keyword.arg), keyword.value.value
+
+
+def test_every_variant_is_translatable_and_needs_no_other_values():
+    known, variants = set(message_ids()), list(variants_in_source())
+    assert {situation for _id, situation, _variant in variants} == set(Situation)
+    for message_id, situation, variant in variants:
+        assert {message_id, variant} <= known
+        assert set(re.findall(r"{.*?}", variant)) <= set(re.findall(r"{\w+}", message_id))
+        if situation is Situation.ON_PAGE:
+            assert "'" not in variant.replace("'s ", " "), "the page cannot name typed commands"
+
+
+def test_adapted_text_stays_translatable_and_equal_english_is_left_alone():
+    inner = _("x {n}").vary(at_till="y {n}").format(n="{1}")
+    changed = adapt(sentences(_("{a}!").format(a=inner), _("x {n}").format(n=2)), Situation.AT_TILL)
+    assert (changed, render(changed, {"y {n}": "z {n}"})) == ("y {1}! x 2", "z {1}! x 2")
+
+
+def test_first_situation_with_a_variant_wins():
+    message = _("plain").vary(no_charge="free").vary(for_ticket="ticket")
+    assert adapt(message, Situation.AT_TILL, Situation.FOR_TICKET, Situation.NO_CHARGE) == "ticket"
+    assert adapt(adapt(message, Situation.AT_TILL), Situation.NO_CHARGE) == "free"
 
 
 @pytest.mark.parametrize("operation", [Operation.SALE, Operation.REFUND, Operation.PAYOUT])
