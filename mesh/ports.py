@@ -13,6 +13,7 @@ from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
 from mesh.core.signing import Domain
 from mesh.core.tables import Tables
+from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
 from mesh.replication.events import Serve
 from mesh.replication.frontier import Segment
@@ -160,7 +161,7 @@ class Links(Protocol):
         """Queue a log transfer."""
         ...
 
-    def close(self, link: int, reason: str, *, blame_peer: bool) -> None:
+    def close(self, link: int, reason: CloseReason, *, blame_peer: bool) -> None:
         """Close a link after flushing its `Bye`."""
         ...
 

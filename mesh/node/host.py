@@ -23,7 +23,6 @@ from mesh.replication import events
 from mesh.shell.devices import host_notices
 from mesh.shell.devices.host import Host
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.storage.device_files import DeviceFiles
 from mesh.shell.storage.own_logs import AppendResult, LogWriter
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -111,8 +110,8 @@ class IndexHost(Host):
             case host_notices.PeerConnected(peer):
                 self.confirmations.reconnected.add(peer.serial)
                 LOGGER.info("connected to %s", peer.name)
-            case host_notices.PeerDisconnected(peer, reason):
-                LOGGER.info("disconnected from %s: %s", peer.name, describe_close_reason(reason))
+            case host_notices.PeerDisconnected(peer, description=description):
+                LOGGER.info("disconnected from %s: %s", peer.name, description)
             case host_notices.OperatorNote(text):
                 self.errors.report("replication", text, expires=True)
             case _:

@@ -15,6 +15,7 @@ from mesh.core.entry import Position
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
 from mesh.limits import HOPS_MAX
+from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
 from mesh.replication.frontier import Segment
 from mesh.replication.messages import Clock
@@ -153,10 +154,10 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Close:
-    """Close a link. `reason` is human-readable, and `blame_peer` is True for a protocol violation."""
+    """Close a link. `blame_peer` is True for a protocol violation."""
 
     link: int
-    reason: str
+    reason: CloseReason
     blame_peer: bool
 
 

@@ -21,16 +21,15 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.zone import ACROSS_ZONES
 from mesh.limits import CROSSING_S, LINKS_MAX, REFUSED_PEER_S
-from mesh.replication.node import WRONG_ZONE, Node
-from mesh.replication.overlay import ENOUGH_LINKS, LINKS_WANTED, NEWER_LINK, TAKE_TURNS, Overlay
+from mesh.replication.close_reasons import Cause
+from mesh.replication.node import Node
+from mesh.replication.overlay import LINKS_WANTED, Overlay
 from mesh.replication.overlay_events import Drop, LinkClosed, LinkOpened
 from mesh.replication.overlay_polling import PollingOverlay
 from mesh.replication.overlay_state import Jitter
 
 BRIDGING_ROLES: Final = ACROSS_ZONES | {Role.MANAGER}
 """The roles that keep links into every zone, and that no peer refuses for lack of capacity."""
-OTHER_INSTANCE: Final = f"{NEWER_LINK}, from another process"
-"""Close reason for a link that another process with the same certificate replaces."""
 
 
 def create_overlay(
@@ -81,9 +80,9 @@ class Admitted:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """Close the connection, after a `Bye` if there is a `reason`."""
+    """Close the connection, after a `Bye` if there is a `cause`."""
 
-    reason: str | None = None
+    cause: Cause | None = None
 
 
 @dataclass(slots=True)
@@ -111,16 +110,16 @@ class LinkPolicy:
             return Refused()
         has_room = overlay is not None and overlay.has_room(peer.node, now, bridges=bridges, candidate=candidate)
         if len(self._links) >= LINKS_MAX or not (has_room or is_revoked):
-            return Refused(ENOUGH_LINKS if overlay is None else overlay.refusal)
+            return Refused(Cause.ENOUGH_LINKS if overlay is None else overlay.refusal)
         replaces = None
         if (number := self.link_to(peer)) is not None:
             old = self._links[number]
             is_same_process = old.connection.instance == connection.instance
             is_crossing = is_same_process and now - old.since < CROSSING_S
             if is_crossing and self._is_preferred(old.connection) and not self._is_preferred(connection):
-                return Refused(NEWER_LINK)
+                return Refused(Cause.NEWER_LINK)
             old.is_closing = True
-            replaces = Drop(number, NEWER_LINK if is_same_process else OTHER_INSTANCE)
+            replaces = Drop(number, Cause.NEWER_LINK if is_same_process else Cause.OTHER_INSTANCE)
         self._links[link] = _Link(connection, now)
         return Admitted(LinkOpened(link, peer.node, bridges, candidate), replaces)
 
@@ -130,10 +129,10 @@ class LinkPolicy:
         if blame_peer:
             self._banned_until[self._links[link].connection.peer.serial] = now + REFUSED_PEER_S
 
-    def on_closed(self, link: int, reason: str, now: float) -> LinkClosed:
-        """Forget a link, and return the event for the overlay. `reason` may quote the peer's `Bye`."""
+    def on_closed(self, link: int, cause: Cause, now: float) -> LinkClosed:
+        """Forget a link, and return the event for the overlay."""
         peer = self._links.pop(link).connection.peer
-        return LinkClosed(link, self._is_banned(peer, now), TAKE_TURNS in reason, WRONG_ZONE in reason)
+        return LinkClosed(link, self._is_banned(peer, now), cause is Cause.TAKE_TURNS, cause is Cause.WRONG_ZONE)
 
     def link_to(self, peer: DeviceCertificate) -> int | None:
         """Return the number of the link to a peer, ignoring links that are closing."""

@@ -155,7 +155,7 @@ class Prune:
 
 @dataclass(frozen=True, slots=True)
 class Bye:
-    """Closes the link, with a human-readable reason."""
+    """Closes the link, with a reason that :mod:`.close_reasons` interprets."""
 
     reason: str
 

@@ -29,7 +29,6 @@ from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, verify_si
 from mesh.core.kinds import Role
 from mesh.core.quota import Quotas
 from mesh.core.revocation import Revocations, parse_revocation
-from mesh.core.text import printable
 from mesh.core.zone import accepts_zone, plain_zone
 from mesh.errors import PeerError
 from mesh.limits import KEEPALIVE_S, LINK_SILENCE_S_MAX, WANT_RETRY_S, WANTS_IN_FLIGHT_PER_LINK_MAX
@@ -39,6 +38,7 @@ from mesh.replication.anti_entropy import AntiEntropy
 from mesh.replication.backlog import Backlog, BacklogMonitor
 from mesh.replication.barrier import REPLY, REQUEST, BarrierRelay
 from mesh.replication.broadcast_tree import BroadcastTrees
+from mesh.replication.close_reasons import Cause, CloseReason, parse_bye
 from mesh.replication.deferral import DeferredMessages, LinkMessage
 from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
 from mesh.replication.events import Effect, Send
@@ -55,14 +55,6 @@ from mesh.replication.survey import PING, Surveyor
 
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""
-TIMED_OUT: Final = "nothing heard for too long"
-ZONE_CHANGED: Final = "this device was carried to another zone"
-WRONG_ZONE: Final = "only from couriers and gateways"
-"""The end of the reason with which another zone is refused, also by earlier releases."""
-PEER_SAID: Final = "the peer said: "
-"""The prefix of a close reason that the peer sent."""
-REVOKED_SUFFIX: Final = " was revoked by the venue's authority"
-"""Follows the device's name in the reason of a `Bye`."""
 
 
 class UnsolicitedBatch(PeerError):
@@ -156,7 +148,7 @@ class Node:
             case events.ZoneChanged(zone):
                 self.zone = zone
                 for link in list(self._links):
-                    self._drop(link, ZONE_CHANGED, effects, blame_peer=False)
+                    self._drop(link, CloseReason(Cause.ZONE_CHANGED), effects, blame_peer=False)
         if effects:
             if any(isinstance(effect, events.Revoked) for effect in effects):
                 self._drop_revoked(effects)
@@ -309,9 +301,9 @@ class Node:
 
     # -- Links and messages ----------------------------------------------------------------------------------------
 
-    def _drop(self, link_id: int, reason: str, effects: list[Effect], *, blame_peer: bool = True) -> None:
+    def _drop(self, link_id: int, reason: CloseReason, effects: list[Effect], *, blame_peer: bool = True) -> None:
         self._forget(link_id)
-        effects.append(Send(link_id, messages.encode_message(messages.Bye(reason))))
+        effects.append(Send(link_id, messages.encode_message(messages.Bye(reason.text))))
         effects.append(events.Close(link_id, reason, blame_peer))
 
     def _link_up(self, event: events.LinkUp, now: float, effects: list[Effect]) -> None:
@@ -353,7 +345,7 @@ class Node:
     def _refuse_revoked(self, link_id: int, effects: list[Effect]) -> None:
         peer = self._links[link_id].peer
         self._send_revocation(link_id, peer, effects)
-        self._drop(link_id, peer.name + REVOKED_SUFFIX, effects)
+        self._drop(link_id, CloseReason(Cause.REVOKED, (peer.name,)), effects)
 
     def _send_revocation(self, link_id: int, device: DeviceCertificate, effects: list[Effect]) -> None:
         """Prove that one end of a link is revoked, if it is. A revoked gateway may be its site's only source."""
@@ -385,7 +377,7 @@ class Node:
         try:
             received = link.session.receive(data)
         except PeerError as error:
-            self._drop(link_id, str(error), effects)
+            self._drop(link_id, CloseReason(Cause.OTHER, (str(error),)), effects)
             return False
         due = [item for message in received for item in self._deferred.add(link_id, message, now)]
         self._on_messages(due, now, effects)
@@ -398,7 +390,7 @@ class Node:
                 try:
                     self._on_message(link_id, link, message, now, effects)
                 except PeerError as error:
-                    self._drop(link_id, str(error), effects)
+                    self._drop(link_id, CloseReason(Cause.OTHER, (str(error),)), effects)
 
     def _on_message(  # noqa: C901 - one case per message type
         self, link_id: int, link: PeerState, message: messages.Message, now: float, effects: list[Effect]
@@ -437,13 +429,13 @@ class Node:
                 self._on_revocation_notice(link.peer, body, effects)
             case messages.Bye(reason):
                 self._forget(link_id)
-                effects.append(events.Close(link_id, PEER_SAID + printable(reason), blame_peer=False))
+                effects.append(events.Close(link_id, parse_bye(reason), blame_peer=False))
 
     def _on_hello(
         self, link_id: int, link: PeerState, hello: messages.Hello, now: float, effects: list[Effect]
     ) -> None:
         if self.zone_bound and not accepts_zone(self.zone, frozenset(), hello.zone, link.peer.roles):
-            reason = f"a {self.zone!r} node takes zone {hello.zone!r} {WRONG_ZONE}"
+            reason = CloseReason(Cause.WRONG_ZONE, (repr(self.zone), repr(hello.zone)))
             self._drop(link_id, reason, effects, blame_peer=False)
             return
         if self._adopts_zone_of(link.peer):
@@ -570,7 +562,7 @@ class Node:
         keepalive_due = any(link.live and now >= link.sent_at + KEEPALIVE_S for link in self._links.values())
         for link_id, link in list(self._links.items()):
             if now >= link.received_at + LINK_SILENCE_S_MAX:
-                self._drop(link_id, TIMED_OUT, effects, blame_peer=False)
+                self._drop(link_id, CloseReason(Cause.TIMED_OUT), effects, blame_peer=False)
                 continue
             if keepalive_due and link.live and now >= link.sent_at + KEEPALIVE_S - KEEPALIVE_EARLY_S:
                 self._anti_entropy.send_digest(link_id, now, effects)

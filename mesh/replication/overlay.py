@@ -30,6 +30,7 @@ from typing import Final, TypeVar
 from mesh.core.zone import plain_zone
 from mesh.limits import DIALS_MAX, DISCOVERED_NAMES_MAX, LINKS_MAX, REFUSED_PEER_S
 from mesh.replication import overlay_events
+from mesh.replication.close_reasons import Cause
 from mesh.replication.overlay_events import Effect, Event
 from mesh.replication.overlay_state import (
     RETRY_LACKING_S_MAX,
@@ -65,15 +66,8 @@ RECENT_S: Final = 300.0
 STABLE_LINK_S: Final = 10.0
 """A link that closes sooner counts as a failed dial."""
 
-# Close reasons. Peers, including released versions, match on this text.
-ENOUGH_LINKS: Final = "it has links enough; others have room"
-TAKE_TURNS: Final = f"devices take turns at this gateway: {ENOUGH_LINKS}"
-"""Contains `ENOUGH_LINKS`, which earlier releases recognise as harmless."""
 TURN_WAIT_S: Final = 20.0
 """A full gateway is not dialled again for one to two times this long."""
-NEWER_LINK: Final = "a newer link to the same device took its place"
-"""Close reason for a duplicate link, which also results when both ends dial at once."""
-ROTATED: Final = "links are exchanged for others now and then"
 
 _Choice = TypeVar("_Choice")
 
@@ -125,9 +119,9 @@ class Overlay:
         return 2 * self.wanted
 
     @property
-    def refusal(self) -> str:
+    def refusal(self) -> Cause:
         """The reason given to a peer for which there is no room."""
-        return ENOUGH_LINKS
+        return Cause.ENOUGH_LINKS
 
     # -- Interface -------------------------------------------------------------------------------------------------
 
@@ -238,7 +232,7 @@ class Overlay:
             self._replacement, self._rotate_at = None, now + ROTATE_S * self.jitter(0.5, 1.5)
             old = [other for other in self._rotatable() if other != link_id]
             if old and self.links_in(self.zone) > self.wanted:
-                self._drop(self._choose(old), ROTATED, effects)
+                self._drop(self._choose(old), Cause.ROTATED, effects)
 
     def _on_closed(self, event: overlay_events.LinkClosed, now: float) -> None:
         link = self._links.pop(event.link, None)
@@ -315,7 +309,7 @@ class Overlay:
             return
         self._rotate_at = now + ROTATE_S * self.jitter(0.5, 1.5)
         if local_links > self.wanted and self._outbound_count() > self.wanted // 2:
-            self._drop(self._choose(old), ENOUGH_LINKS, effects)
+            self._drop(self._choose(old), Cause.ENOUGH_LINKS, effects)
             return
         if self.jitter(0.0, 1.0) * len(self._by_zone.get(self.zone, ())) > ROTATE_ZONE_SIZE:
             return  # One rotation in the zone every two seconds keeps the graph random.
@@ -329,16 +323,16 @@ class Overlay:
     def _drop_excess(self, effects: list[Effect]) -> None:
         """Close the newest links over capacity. Late discovery can end the exemption of connected peers."""
         for link_id in self._counted()[self.links_max :]:
-            self._drop(link_id, ENOUGH_LINKS, effects)
+            self._drop(link_id, Cause.ENOUGH_LINKS, effects)
 
     def _dial(self, candidate: DialCandidate, now: float, effects: list[Effect]) -> None:
         candidate.dialled_at = now
         self._dialling[candidate.name] = candidate
         effects.append(overlay_events.Dial(candidate.name))
 
-    def _drop(self, link_id: int, reason: str, effects: list[Effect]) -> None:
+    def _drop(self, link_id: int, cause: Cause, effects: list[Effect]) -> None:
         self._links[link_id].leaving = True
-        effects.append(overlay_events.Drop(link_id, reason))
+        effects.append(overlay_events.Drop(link_id, cause))
 
     # -- Queries ---------------------------------------------------------------------------------------------------
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from mesh.replication.close_reasons import Cause
+
 # -- Events --------------------------------------------------------------------------------------------------------
 
 
@@ -95,7 +97,7 @@ class Drop:
     """Send a `Bye` and close the link, then report :class:`LinkClosed`."""
 
     link: int
-    reason: str
+    cause: Cause
 
 
 Effect: TypeAlias = Dial | Drop

@@ -15,7 +15,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.limits import LINKS_MAX
-from mesh.replication.overlay import ROTATED, TAKE_TURNS, TURN_WAIT_S
+from mesh.replication.close_reasons import Cause
+from mesh.replication.overlay import TURN_WAIT_S
 from mesh.replication.overlay_events import DialFailed, Effect, Event, LinkClosed, LinkOpened
 from mesh.replication.overlay_state import SPREAD_S, DialCandidate
 from mesh.replication.overlay_zones import SILENT_AFTER_S, ZoneOverlay
@@ -85,8 +86,8 @@ class PollingOverlay(ZoneOverlay):
         return not must_wait and super().has_room(node, now, bridges=is_exempt, candidate=candidate)
 
     @property
-    def refusal(self) -> str:
-        return TAKE_TURNS if len(self._links) >= STEADY_LINKS_MAX else super().refusal
+    def refusal(self) -> Cause:
+        return Cause.TAKE_TURNS if len(self._links) >= STEADY_LINKS_MAX else super().refusal
 
     def _counted(self) -> list[int]:
         return [link for link in super()._counted() if link not in self._polls]
@@ -128,7 +129,7 @@ class PollingOverlay(ZoneOverlay):
                 if link.node in self._candidates:
                     self._candidates[link.node].was_cut_off = True
             elif (has_result or self.now >= until) and not link.leaving:
-                self._drop(link_id, ROTATED, effects)
+                self._drop(link_id, Cause.ROTATED, effects)
 
     def _end_turns(self, effects: list[Effect]) -> None:
         staying = {link_id: link for link_id, link in self._links.items() if not link.leaving}
@@ -141,7 +142,7 @@ class PollingOverlay(ZoneOverlay):
         ]
         for link_id in finished[: len(staying) - STEADY_LINKS_MAX]:
             self._waiting_until[staying[link_id].node] = self.now + TURN_WAIT_S
-            self._drop(link_id, TAKE_TURNS, effects)
+            self._drop(link_id, Cause.TAKE_TURNS, effects)
 
     def _is_finished(self, link_id: int) -> bool:
         link = self._links[link_id]

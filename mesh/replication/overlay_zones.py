@@ -16,7 +16,8 @@ from functools import lru_cache
 from itertools import islice
 from typing import Final
 
-from mesh.replication.overlay import LINKS_ACROSS_WANTED, ROTATED, STABLE_LINK_S, Overlay
+from mesh.replication.close_reasons import Cause
+from mesh.replication.overlay import LINKS_ACROSS_WANTED, STABLE_LINK_S, Overlay
 from mesh.replication.overlay_events import CandidateFound, Effect, Event, LinkClosed, LinkReady
 from mesh.replication.overlay_state import DialCandidate
 
@@ -90,7 +91,7 @@ class ZoneOverlay(Overlay):
             is_needless = any(map(self._is_needless, self._involved(link.node, link.candidate)))
             is_relieved = link.zone not in self._delegated and self._is_outranked(link.zone, link.since, by=RESIGN_RANK)
             if is_needless or is_relieved or parallel > LINKS_ACROSS_WANTED:
-                self._drop(link_id, ROTATED, effects)
+                self._drop(link_id, Cause.ROTATED, effects)
 
     def _is_delegate(self, zone: str) -> bool:
         silent_since = self.now - SILENT_AFTER_S

@@ -5,9 +5,10 @@ from itertools import combinations
 
 import pytest
 
+from mesh.replication.close_reasons import Cause
 from mesh.replication.events import LinkSlow
 from mesh.replication.node import Node
-from mesh.replication.overlay import LINKS_ACROSS_WANTED, NEWER_LINK, SETTLE_S
+from mesh.replication.overlay import LINKS_ACROSS_WANTED, SETTLE_S
 from mesh.replication.overlay_polling import FIRST_POLL_AFTER_S
 from mesh.replication.overlay_zones import SILENT_AFTER_S
 from mesh.testing.scenario import parse_scenario
@@ -64,7 +65,7 @@ def test_crossing_dials_occur_and_leave_one_link_per_pair():
     with World(parse_scenario(VENUE + "[network]\nlatency_ms = [150, 300]"), 1, tell=lines.append) as world:
         world.switch_on()
         world.clock.run_until(2 * SETTLE_S)
-        assert any("refuses" in line and NEWER_LINK in line for line in lines)
+        assert any("refuses" in line and Cause.NEWER_LINK.text in line for line in lines)
         for bar in SOUTH:
             assert sorted(name for name in peers(world.devices[bar]) if name in SOUTH) == sorted({*SOUTH} - {bar})
 

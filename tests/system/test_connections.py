@@ -15,8 +15,8 @@ from mesh.payments.doctor.checks import ExaminedDevice, Severity
 from mesh.payments.doctor.network import check_network
 from mesh.payments.running.device import open_device
 from mesh.replication import link_policy
-from mesh.replication.messages import Bye
-from mesh.replication.overlay import NEWER_LINK
+from mesh.replication.close_reasons import Cause
+from mesh.replication.messages import Bye, encode_message
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.duplicate_identity import DUPLICATE_WARNING_S, DuplicateDetector
 from mesh.shell.net.link import Link
@@ -133,7 +133,7 @@ async def test_duplicate_of_two_crossing_dials_ends_with_a_bye(bars, monkeypatch
         async with trio.open_nursery() as nursery:
             nursery.start_soon(one._peer_manager.dial, other.device.certificate.node, (HOST, other.port))
             await until(lambda: first.closing or not nursery.child_tasks)
-            assert first.closing is None if is_first_preferred else NEWER_LINK in first.closing
+            assert first.closing is None if is_first_preferred else first.closing.cause is Cause.NEWER_LINK
             assert not notes + duplicates(one) + duplicates(other)
             nursery.cancel_scope.cancel()
 
@@ -147,7 +147,7 @@ async def test_replaced_link_of_an_earlier_release_gets_a_bye(bars):
             await first.do_handshake()
             await until(lambda: hub.links)
             await trio.SSLStream(two, context).do_handshake()
-            assert await RawLink(first, bars[0].device).receive(Bye) == Bye(NEWER_LINK)
+            assert await RawLink(first, bars[0].device).receive(Bye) == Bye(Cause.NEWER_LINK.text)
 
 
 async def test_probe_leaves_the_running_link_alone(bars):
@@ -243,7 +243,7 @@ async def test_zone_changes_and_reconnects_leak_nothing(bars):
 async def test_unsigned_report_only_warns_and_a_signed_revocation_is_kept(bars):
     async with running(bars[0].directory) as bar, running(bars[1].directory, bar) as peer:
         await until(lambda: peer.device.node.links)
-        peer._disconnect(next(iter(peer.links)), "A was revoked by the venue's authority")
+        peer.send(next(iter(peer.links)), encode_message(Bye("A was revoked by the venue's authority")))
         await until(bar.device.alerts.current)
         assert [(alert.code, alert.blocking) for alert in bar.device.alerts.current()] == [("reported_revoked", False)]
         assert not bar.device.is_revoked

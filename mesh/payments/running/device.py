@@ -43,7 +43,7 @@ from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.standing import Conflict, TapRef
 from mesh.ports import Uplink, UpstreamHealth
 from mesh.replication import events
-from mesh.replication.node import WRONG_ZONE
+from mesh.replication.close_reasons import FAILURES, Cause, CloseReason
 from mesh.shell.devices.host import Host, open_host
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
@@ -197,10 +197,13 @@ class Device(Host):
         with self.views.changing:
             return self.views.fold(run, genesis, self.node.untrusted_from.get(run.log_id))
 
-    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
-        if link in self._connected_peers and WRONG_ZONE not in reason:  # A refusal brings no updates.
+    def link_ended(self, link: int, reason: CloseReason | str, *, has_failed: bool = False) -> bool:
+        if isinstance(reason, str):  # The released signature, like `has_failed`.
+            reason = CloseReason(Cause.OTHER, (reason,))
+        if link in self._connected_peers and reason.cause is not Cause.WRONG_ZONE:  # A refusal brings no updates.
+            has_failed |= reason.cause in FAILURES
             self.neighbours.on_link_ended(self._connected_peers[link][0], trio.current_time(), has_failed=has_failed)
-        return super().link_ended(link, reason, has_failed=has_failed)
+        return super().link_ended(link, reason)
 
     def _apply_effect(self, effect: events.Effect) -> None:
         if isinstance(effect, events.ClockReceived):

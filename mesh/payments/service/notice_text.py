@@ -15,7 +15,6 @@ from mesh.payments.views.tickets.duplicates import find_duplicates
 from mesh.payments.views.wristbands.evidence import SignedTap, verify_proof
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk, assess_at_reader
-from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.system.output import Json, Output
 
 DOWNLOAD_SHOWN_ENTRIES_MIN: Final = 500
@@ -50,8 +49,8 @@ def emit_notice(notice: notices.DeviceNotice, device: Device, output: Output) ->
         case notices.PeerConnected(peer):
             text = f"connected to {peer.name} ({roles_text(peer)})"
             output.emit("met", text, peer=peer.name, roles=roles(peer))
-        case notices.PeerDisconnected(peer, reason):
-            text = f"disconnected from {peer.name}: {describe_close_reason(reason)}"
+        case notices.PeerDisconnected(peer, reason, description):
+            text = f"disconnected from {peer.name}: {description}"
             output.emit("parted", text, peer=peer.name, reason=reason)
         case notices.PeerInSync(peer, seconds):
             text = f"in sync with {peer.name} ({device.entries_held:,} log entries)"

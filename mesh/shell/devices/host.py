@@ -23,6 +23,7 @@ from mesh.device.coverage import Coverage
 from mesh.device.writing import deferred_write, heights
 from mesh.ports import Application, Links, Store
 from mesh.replication import events
+from mesh.replication.close_reasons import CloseReason
 from mesh.replication.frontier import Segment
 from mesh.replication.node import Node
 from mesh.shell.devices import host_notices as notices
@@ -217,14 +218,14 @@ class Host:
         if trio.current_time() >= self.node.deadline():
             self.post(events.Tick())
 
-    def link_ended(self, link: int, reason: str, *, has_failed: bool = False) -> bool:
-        """Record that a link closed, or broke if `has_failed`. Return True if both ends had accepted it."""
+    def link_ended(self, link: int, reason: CloseReason) -> bool:
+        """Record that a link closed. Return True if both ends had accepted it."""
         self.post(events.LinkDown(link))
         if link not in self._connected_peers:
             return False
         self._reported_in_sync.discard(link)
         peer, _ = self._connected_peers.pop(link)
-        self.on_notice(notices.PeerDisconnected(peer, reason))
+        self.on_notice(notices.PeerDisconnected(peer, str(reason), reason.describe()))
         return True
 
     @property

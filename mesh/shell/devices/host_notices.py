@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
@@ -47,10 +47,11 @@ class PeerConnected:
 
 @dataclass(frozen=True, slots=True)
 class PeerDisconnected:
-    """A link ended. `reason` is human-readable."""
+    """A link ended. `reason` is worded as on the wire, and `description` for people."""
 
     peer: DeviceCertificate
     reason: str
+    description: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,6 @@ import trio
 
 from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate
-from mesh.replication.link_policy import OTHER_INSTANCE
 from mesh.shell.net.tls import INSTANCE_BYTES
 from mesh.shell.system.alerts import Alert
 
@@ -63,10 +62,9 @@ class DuplicateDetector:
             seen.remove(instance)
         seen.append(instance)
 
-    def closed_by(self, peer: DeviceCertificate, reason: str) -> None:
-        """Record why a peer ended its link."""
-        if reason.endswith(OTHER_INSTANCE):
-            self._warn(self._own, f"reported by {peer.name}")
+    def on_reported(self, peer: DeviceCertificate) -> None:
+        """Record that a peer ended its link because another instance of this device connected."""
+        self._warn(self._own, f"reported by {peer.name}")
 
     def alerts(self) -> list[Alert]:
         """Return the current warnings."""

@@ -11,8 +11,8 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.device.outbox import LogTransfer, Outbox
 from mesh.replication.address_book import Route
+from mesh.replication.close_reasons import Cause, CloseReason
 from mesh.replication.events import Received, Serve
-from mesh.replication.node import TIMED_OUT
 from mesh.replication.slow_links import SlowLinkDetector
 from mesh.shell.devices.host import Host
 from mesh.shell.net.tcp_monitor import TcpMonitor
@@ -27,9 +27,6 @@ GOODBYE_S: Final = 0.5
 """The time that a closing link has to deliver its `Bye` message before it is aborted."""
 _TIMER_SLACK_S: Final = 0.2
 """The stall timer may be early by this much, so that a busy link does not move it for every read."""
-WENT_AWAY: Final = "the peer went away"
-CONNECTION_LOST: Final = "the connection was lost"
-TOO_SLOW: Final = "the peer is too slow: it will compare again"
 
 
 @dataclass(slots=True)
@@ -44,7 +41,7 @@ class Link:
     is_extended: bool = False
     outbox: Outbox = field(default_factory=Outbox)
     _wake: trio.Event = field(default_factory=trio.Event)
-    closing: str | None = None
+    closing: CloseReason | None = None
     shared_clock: object = None
     """Identifies the last time that was sent to the peer."""
     _stall_timer: trio.CancelScope = field(default_factory=trio.CancelScope)
@@ -54,12 +51,6 @@ class Link:
     def __post_init__(self) -> None:
         self._monitor = TcpMonitor(self.stream)
         self._detector = SlowLinkDetector(self.number, self._monitor.timing, trio.current_time())
-
-    @property
-    def has_failed(self) -> bool:
-        """True if the link broke, or timed out at either end, instead of being closed on purpose."""
-        reason = self.closing or ""
-        return reason.startswith((WENT_AWAY, CONNECTION_LOST)) or reason.endswith(TIMED_OUT)
 
     def send(self, data: bytes) -> None:
         """Queue a frame."""
@@ -73,11 +64,11 @@ class Link:
 
     def _on_queued(self) -> None:
         if self.outbox.is_full:
-            self.close(TOO_SLOW)
+            self.close(CloseReason(Cause.TOO_SLOW))
             self.scope.cancel()
         self._wake.set()
 
-    def close(self, reason: str) -> None:
+    def close(self, reason: CloseReason) -> None:
         """Close the link once the outbox is drained, or after `GOODBYE_S`."""
         if self.closing is None:
             self.closing = reason
@@ -114,10 +105,10 @@ class Link:
             try:
                 data = await self._receive(device)
             except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-                self.closing = self.closing or _describe_error(error)
+                self.closing = self.closing or _reason_for(error)
                 break
             if not data:
-                self.closing = self.closing or WENT_AWAY
+                self.closing = self.closing or CloseReason(Cause.WENT_AWAY)
                 break
             await device.precedence.yield_to_tap()
             self._record_read(device)
@@ -162,7 +153,7 @@ class Link:
                     await device.precedence.yield_to_tap()
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             # The stream is broken, so the remaining output is dropped.
-            self.closing = self.closing or _describe_error(error)
+            self.closing = self.closing or _reason_for(error)
 
     async def _read_log(self, device: Host, job: LogTransfer) -> None:
         log_id = job.effect.log_id
@@ -176,8 +167,8 @@ def _log_key(device: Host, log_id: bytes) -> bytes:
     return device.node.frontier.logs[log_id].genesis.certificate.log_key
 
 
-def _describe_error(error: trio.BrokenResourceError | trio.ClosedResourceError) -> str:
+def _reason_for(error: trio.BrokenResourceError | trio.ClosedResourceError) -> CloseReason:
     cause = error.__cause__
     if is_unexpected_eof(cause) or isinstance(cause, ConnectionError):
-        return WENT_AWAY
-    return f"{CONNECTION_LOST} ({cause or error})"
+        return CloseReason(Cause.WENT_AWAY)
+    return CloseReason(Cause.CONNECTION_LOST, (str(cause or error),))

@@ -20,17 +20,15 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DIAL_S_MAX, HANDSHAKE_S_MAX
 from mesh.replication.address_book import AddressBook
+from mesh.replication.close_reasons import NO_ROOM, REPLACED, Cause, CloseReason
 from mesh.replication.contacts import Address, Contact
 from mesh.replication.events import LinkDown, LinkUp, Serve, ZoneChanged
 from mesh.replication.link_policy import Connection, LinkPolicy, Refused, create_overlay
 from mesh.replication.messages import Bye, Clock, encode_message
-from mesh.replication.node import REVOKED_SUFFIX
-from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
 from mesh.shell.net import discovery_events
 from mesh.shell.net.causes import describe_dial_error
-from mesh.shell.net.close_reasons import describe_close_reason
 from mesh.shell.net.connection_errors import ConnectionErrors, ErrorLog
 from mesh.shell.net.duplicate_identity import DuplicateDetector
 from mesh.shell.net.inbound import (
@@ -150,14 +148,15 @@ class Network:
         if effect.link in self.links:
             self.links[effect.link].serve(effect)
 
-    def close(self, link: int, reason: str, *, blame_peer: bool) -> None:
+    def close(self, link: int, reason: CloseReason, *, blame_peer: bool) -> None:
         if link in self.links:
             if blame_peer:
                 self.refused += 1
                 self._peer_errors.report(self.links[link].peer.node, _describe_refusal(self.links[link].peer, reason))
-            else:
-                self._duplicates.closed_by(self.links[link].peer, reason)
-                self._revocation.closed_by(self.links[link].peer, reason)
+            elif reason.is_from_peer and reason.cause is Cause.OTHER_INSTANCE:
+                self._duplicates.on_reported(self.links[link].peer)
+            elif reason.is_from_peer and reason.cause is Cause.REVOKED:
+                self._revocation.on_reported(self.links[link].peer)
             self._policy.on_closing(link, trio.current_time(), blame_peer=blame_peer)
             self.links[link].close(reason)
 
@@ -185,14 +184,14 @@ class Network:
                 link.shared_clock = version
                 self.send(number, encode_message(message))
 
-    def _disconnect(self, number: int, reason: str) -> None:
+    def _disconnect(self, number: int, cause: Cause) -> None:
         """Close a link gracefully. The node is informed first, so that it sends nothing after the `Bye`."""
         link = self.links.get(number)
         if link is not None and link.closing is None:
             self.device.post(LinkDown(number))
-            link.send(encode_message(Bye(reason)))
+            link.send(encode_message(Bye(cause.text)))
             self._policy.on_closing(number, trio.current_time())
-            link.close(reason)
+            link.close(CloseReason(cause))
 
     # -- Running ---------------------------------------------------------------------------------------------------
 
@@ -214,8 +213,8 @@ class Network:
             self.device.links = None
             for number in list(self.links):
                 del self.links[number]
-                self._policy.on_closed(number, "", trio.current_time())
-                self.device.link_ended(number, "this device is shutting down")
+                self._policy.on_closed(number, Cause.OTHER, trio.current_time())
+                self.device.link_ended(number, CloseReason(Cause.OTHER, ("this device is shutting down",)))
 
     async def move(self, zone: str) -> None:
         """Switch zones: close all links, listen again and announce the new zone.
@@ -318,7 +317,7 @@ class Network:
             self._probes[peer.serial].cancel()
         self._probes[peer.serial] = scope
         if peer.serial in self.device.node.revocations:
-            await _reject(stream, peer.name + REVOKED_SUFFIX)
+            await _reject(stream, CloseReason(Cause.REVOKED, (peer.name,)))
         else:
             node = self.device.node
             await answer_probe(stream, self.device.root.venue_id, node.zone, zone_bound=node.zone_bound)
@@ -326,12 +325,13 @@ class Network:
     def _on_link_ended(self, link: Link) -> None:
         if self.links.pop(link.number, None) is None:
             return
-        reason = link.closing or "this device closed the connection"
-        closed = self._policy.on_closed(link.number, reason, trio.current_time())
-        was_established = self.device.link_ended(link.number, reason, has_failed=link.has_failed)
+        reason = link.closing or CloseReason(Cause.OTHER, ("this device closed the connection",))
+        closed = self._policy.on_closed(link.number, reason.cause, trio.current_time())
+        was_established = self.device.link_ended(link.number, reason)
         # Earlier releases close the duplicate of two simultaneous dials without a bye.
-        if not was_established and self._policy.link_to(link.peer) is None and NEWER_LINK not in reason:
-            if ENOUGH_LINKS not in reason:
+        is_replaced = reason.cause in REPLACED or self._policy.link_to(link.peer) is not None
+        if not was_established and not is_replaced:
+            if reason.cause not in NO_ROOM:
                 self._report_failure(link.peer.node, _describe_refusal(link.peer, reason))
             elif link.peer.node in self._peer_errors.responders.values():  # A configured peer may be the only one.
                 self._peer_errors.report(link.peer.node, _describe_refusal(link.peer, reason))
@@ -387,11 +387,11 @@ class Network:
         overlay = None if self._peer_manager is None else self._peer_manager.overlay
         decision = self._policy.admit(number, connection, overlay, trio.current_time())
         if isinstance(decision, Refused):
-            if decision.reason is not None:
-                await _reject(stream, decision.reason)
+            if decision.cause is not None:
+                await _reject(stream, CloseReason(decision.cause))
             return None
         if decision.replaces is not None:
-            self._disconnect(decision.replaces.link, decision.replaces.reason)
+            self._disconnect(decision.replaces.link, decision.replaces.cause)
         self._last_link_number = number
         listen, is_extended = self.settings.listen, negotiated_protocol(stream) in {CLOCK_PROTOCOL, EXTENDED_PROTOCOL}
         interfaces = self.settings.interfaces if listen.is_wildcard else (listen.host,)
@@ -493,13 +493,13 @@ class Network:
             return None
 
 
-def _describe_refusal(peer: DeviceCertificate, reason: str) -> str:
-    return f"cannot connect to {peer.name}: {describe_close_reason(reason)}"
+def _describe_refusal(peer: DeviceCertificate, reason: CloseReason) -> str:
+    return f"cannot connect to {peer.name}: {reason.describe()}"
 
 
-async def _reject(stream: trio.abc.Stream, reason: str) -> None:
+async def _reject(stream: trio.abc.Stream, reason: CloseReason) -> None:
     with trio.move_on_after(GOODBYE_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-        await stream.send_all(encode_message(Bye(reason)))
+        await stream.send_all(encode_message(Bye(reason.text)))
         await _drain(stream)
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 import trio
 
 from mesh.replication.address_book import AddressBook, Effect, Share
+from mesh.replication.close_reasons import Cause
 from mesh.replication.contacts import Address, Contact
 from mesh.replication.messages import encode_message
 from mesh.replication.overlay import Overlay
@@ -36,8 +37,8 @@ class PeerManager:
     overlay: Overlay
     dial: Callable[[str, Address], Awaitable[DialResult]]
     """Dials a candidate at one address, and returns when the resulting link ends."""
-    drop: Callable[[int, str], None]
-    """Closes a link, given its number and a reason."""
+    drop: Callable[[int, Cause], None]
+    """Closes a link, given its number and a cause."""
     addresses: dict[str, Sequence[Address]]
     """The static peers' addresses, by candidate name."""
     nursery: trio.Nursery
@@ -70,8 +71,8 @@ class PeerManager:
             match effect:
                 case Dial(candidate):
                     self.nursery.start_soon(self._dial, candidate)
-                case Drop(link, reason):
-                    self.drop(link, reason)
+                case Drop(link, cause):
+                    self.drop(link, cause)
         self._changed.set()
 
     def apply(self, effects: Sequence[Effect]) -> None:

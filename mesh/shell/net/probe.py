@@ -22,12 +22,11 @@ import trio
 from mesh.core.certificate import DeviceCertificate, parse_device_certificate
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.core.kinds import Role
-from mesh.core.text import printable
 from mesh.core.zone import accepts_zone, plain_zone
 from mesh.errors import PeerError
 from mesh.limits import DIAL_S_MAX, HANDSHAKE_S_MAX
+from mesh.replication.close_reasons import NO_ROOM, parse_bye
 from mesh.replication.messages import Bye, Hello, Message, Missing, Want, encode_message
-from mesh.replication.overlay import ENOUGH_LINKS
 from mesh.replication.session import Session
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.tls import PROBE_PROTOCOL, client_context
@@ -84,6 +83,10 @@ async def answer_probe(stream: trio.abc.Stream, venue_id: bytes, zone: str, *, z
             await stream.send_all(b"".join(encode_message(Missing(want.log_id, want.target)) for want in wants))
 
 
+class _NoRoom(PeerError):
+    """The peer is at its connection limit."""
+
+
 class _Connection:
     """A blocking TLS client that, unlike `SSLSocket`, holds back its certificate until the first read or write."""
 
@@ -102,7 +105,8 @@ class _Connection:
         while data := self._retry(self.tls.read):
             for message in session.receive(data):
                 if isinstance(message, Bye):
-                    raise PeerError(printable(message.reason))
+                    reason = parse_bye(message.reason)
+                    raise _NoRoom if reason.cause in NO_ROOM else PeerError(reason.text)
                 yield message
         raise PeerError("it closed the connection")
 
@@ -188,11 +192,10 @@ class Prober:
             return self._exchange(connection, peer)
         except TimeoutError:
             return ProbeResult(ProbeVerdict.STALLED, f"{peer.name} stopped responding: {_LARGE_PACKETS_LOST}")
+        except _NoRoom:
+            detail = f"{peer.name} is at its connection limit: only the handshake was tested"
+            return ProbeResult(ProbeVerdict.PARTIAL, detail)
         except (PeerError, OSError) as error:
-            if ENOUGH_LINKS in str(error):
-                return ProbeResult(
-                    ProbeVerdict.PARTIAL, f"{peer.name} is at its connection limit: only the handshake was tested"
-                )
             return ProbeResult(ProbeVerdict.REFUSED, f"{peer.name} closed the connection: {error}")
 
     def _check_certificate(self, peer: DeviceCertificate) -> ProbeResult | None:

@@ -11,7 +11,6 @@ import trio
 
 from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate
-from mesh.replication.node import PEER_SAID, REVOKED_SUFFIX
 from mesh.shell.system.alerts import Alert
 
 WARNING_S: Final = 3600.0
@@ -23,10 +22,8 @@ class RevocationReport:
         self._peer_name = ""
         self._expires_at = float("-inf")
 
-    def closed_by(self, peer: DeviceCertificate, reason: str) -> None:
-        """Record why a link to a peer ended."""
-        if reason.startswith(PEER_SAID) and reason.endswith(REVOKED_SUFFIX):
-            self._peer_name, self._expires_at = peer.name, trio.current_time() + WARNING_S
+    def on_reported(self, peer: DeviceCertificate) -> None:
+        self._peer_name, self._expires_at = peer.name, trio.current_time() + WARNING_S
 
     def alerts(self) -> list[Alert]:
         if trio.current_time() >= self._expires_at:

@@ -20,6 +20,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.device.writing import write_batches
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, AbortBody, decode_tap
 from mesh.payments.entries.wristband_record import record_hash
+from mesh.replication.close_reasons import Cause
 from mesh.replication.events import AppendProof, Effect, Event, OwnAppended
 from mesh.testing.adversaries.base import AdversaryProcess, inflate_sale
 from mesh.testing.scenario import Adversary
@@ -212,11 +213,11 @@ class Equivocator(AdversaryProcess):
         else:
             super().on_disconnected(number)
 
-    def disconnect(self, number: int, reason: str) -> None:
+    def disconnect(self, number: int, cause: Cause) -> None:
         if number in self._twin_links:
-            self.twin.disconnect(number, reason)
+            self.twin.disconnect(number, cause)
         else:
-            super().disconnect(number, reason)
+            super().disconnect(number, cause)
 
     def next_packet(self, number: int) -> bytes | None:
         return self.twin.next_packet(number) if number in self._twin_links else super().next_packet(number)

@@ -145,8 +145,8 @@ class SimPeerManager:
             match effect:
                 case overlay_events.Dial(candidate):
                     self._dial(candidate, self._static.get(candidate) or self._book.addresses(candidate))
-                case overlay_events.Drop(link, reason):
-                    self._process.disconnect(link, reason)
+                case overlay_events.Drop(link, cause):
+                    self._process.disconnect(link, cause)
         self._schedule_tick()
 
     def _schedule_tick(self) -> None:
@@ -231,15 +231,15 @@ class SimPeerManager:
         decision = process.link_policy.admit(end.number, connection, self.overlay, self._world.clock.now)
         if isinstance(decision, Refused):
             network.stats.refused += 1
-            event, reason = f"refuses {end.peer.name}", decision.reason or "banned"
+            event, reason = f"refuses {end.peer.name}", "banned" if decision.cause is None else decision.cause.text
             self._world.trace.note(self._world.clock.now_us, self._device.name, event, detail=reason)
-            if decision.reason is not None:
-                end.handler = _Handshake(bye=encode_message(Bye(decision.reason)))
+            if decision.cause is not None:
+                end.handler = _Handshake(bye=encode_message(Bye(reason)))
                 network.pump(end)
             network.close(end)
             return False
         if decision.replaces is not None:
-            process.disconnect(decision.replaces.link, decision.replaces.reason)
+            process.disconnect(decision.replaces.link, decision.replaces.cause)
         host, port = self._devices[end.other.owner].address
         self._routes[end.number] = Route(host, None if connection.candidate is None else port, (self._device.address,))
         end.handler = process

@@ -27,6 +27,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.standing import Conflict
 from mesh.payments.views.wristbands.view import InternPool, WristbandsView
 from mesh.replication import events, overlay_events
+from mesh.replication.close_reasons import Cause, CloseReason
 from mesh.replication.link_policy import LinkPolicy
 from mesh.replication.messages import Bye, Message, encode_message
 from mesh.replication.node import Node
@@ -388,13 +389,13 @@ class SimProcess:
     def on_disconnected(self, number: int) -> None:
         if self.links.pop(number, None) is not None and self.alive:
             self.post(events.LinkDown(number))
-            self._end_link(number, "the peer went away", blame_peer=False)
+            self._end_link(number, Cause.WENT_AWAY, blame_peer=False)
 
-    def disconnect(self, number: int, reason: str) -> None:
+    def disconnect(self, number: int, cause: Cause) -> None:
         """Close a link gracefully. The node is told first, so that it sends nothing after `Bye`."""
         self.post(events.LinkDown(number))
-        self.send_message(number, Bye(reason))
-        self._close(events.Close(number, reason, blame_peer=False))
+        self.send_message(number, Bye(cause.text))
+        self._close(events.Close(number, CloseReason(cause), blame_peer=False))
 
     def next_packet(self, number: int) -> bytes | None:
         """Return all queued frames and eager pushes, or else the next batch of the highest-priority log."""
@@ -455,20 +456,20 @@ class SimProcess:
         if link is None:
             return
         if effect.blame_peer:
-            self.world.on_peer_blamed(self.name, link.end.peer.name, effect.reason)
+            self.world.on_peer_blamed(self.name, link.end.peer.name, effect.reason.text)
         link.outbox.close()
         self.links[effect.link] = link
         self.world.network.pump(link.end)  # Flush the `Bye` message.
         self.links.pop(effect.link, None)
         self.world.network.close(link.end)
-        self._end_link(effect.link, effect.reason, blame_peer=effect.blame_peer)
+        self._end_link(effect.link, effect.reason.cause, blame_peer=effect.blame_peer)
 
-    def _end_link(self, number: int, reason: str, *, blame_peer: bool) -> None:
+    def _end_link(self, number: int, cause: Cause, *, blame_peer: bool) -> None:
         """Tell the overlay only after the current event, because a real link's tasks take a moment to end."""
 
         def report() -> None:
             if self.alive:
-                closed = self.link_policy.on_closed(number, reason, self.world.clock.now)
+                closed = self.link_policy.on_closed(number, cause, self.world.clock.now)
                 self.world.notify_peer_manager(self.name, closed)
 
         self.synced_at.pop(number, None)

@@ -9,7 +9,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from mesh.core.chain import EntryBatch, Genesis, encode_batch, parse_genesis, validate_batch
@@ -17,6 +17,7 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.limits import HOPS_MAX
 from mesh.replication import events
+from mesh.replication.close_reasons import parse_bye
 from mesh.replication.frontier import Branch
 from mesh.replication.ingest import VERIFY_AT_ONCE_ENTRIES_MAX
 from mesh.replication.messages import BatchMessage, Bye, Hello, Message, decode_message, encode_message
@@ -145,5 +146,8 @@ def taken(batch: EntryBatch, log: LogWriter, *, branch: int = 0, parent: int | N
 
 
 def hung_up(link: int, reason: str, *, blame_peer: bool) -> list[DecodedEffect]:
-    """Return the expected effects for closing a link."""
-    return [SentMessage(link, Bye(reason)), events.Close(link, reason, blame_peer)]
+    """Return the expected effects for closing a link. The cause must be the one that the peer reads from the text."""
+    return [
+        SentMessage(link, Bye(reason)),
+        events.Close(link, replace(parse_bye(reason), is_from_peer=False), blame_peer),
+    ]

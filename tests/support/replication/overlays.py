@@ -17,6 +17,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.limits import DIAL_S_MAX
 from mesh.replication import overlay_events
+from mesh.replication.close_reasons import Cause
 from mesh.replication.link_policy import Admitted, Connection, LinkPolicy
 from mesh.replication.overlay import LINKS_WANTED, Overlay
 from mesh.replication.overlay_polling import PollingOverlay
@@ -164,9 +165,9 @@ class Overlays:
                     self.after(DIAL_S_MAX, lambda: self.feed(node, overlay_events.DialFailed(candidate)))
                 else:
                     self.after(self.chance.uniform(*HANDSHAKE_S), lambda: self._connect(node, peer, candidate))
-            case overlay_events.Drop(number, reason):
+            case overlay_events.Drop(number, cause):
                 node.dropped.append(self.now)
-                self._close(node, number, reason)
+                self._close(node, number, cause)
 
     def _connect(self, node: Node, peer: Node, candidate: str) -> None:
         if not (node.on and peer.on):
@@ -177,7 +178,7 @@ class Overlays:
         if not isinstance(self._admit(node, peer, number, candidate), Admitted):
             self.feed(node, overlay_events.DialFailed(candidate, peer.name))
         elif not isinstance(decision := self._admit(peer, node, number, None), Admitted):
-            self._close(node, number, decision.reason)
+            self._close(node, number, decision.cause)
         else:
             for one, other in ((node, peer), (peer, node)):
                 one.most = max(one.most, sum(self.nodes[name].zone == one.zone for name in one.links.values()))
@@ -190,21 +191,21 @@ class Overlays:
             node.links[number] = peer.name
             self.feed(node, decision.opened)
             if decision.replaces is not None:
-                self._close(node, decision.replaces.link, decision.replaces.reason)
+                self._close(node, decision.replaces.link, decision.replaces.cause)
         return decision
 
     def _notify(self, node: Node, event: overlay_events.LinkReady | overlay_events.LinkInSync) -> None:
         if event.link in node.links:
             self.feed(node, event)
 
-    def _close(self, node: Node, number: int, reason: str = "") -> None:
+    def _close(self, node: Node, number: int, cause: Cause | None = None) -> None:
         peer = node.links.pop(number, None)
         if peer is None:
             return
         other = self.nodes[peer]
         if other.links.get(number) == node.name:
-            self.after(HELLO_S, lambda: self._close(other, number, reason))
-        self.feed(node, node.policy.on_closed(number, reason, self.now))
+            self.after(HELLO_S, lambda: self._close(other, number, cause))
+        self.feed(node, node.policy.on_closed(number, cause or Cause.WENT_AWAY, self.now))
 
     def lose(self, node: Node, of: Node) -> None:
         """Discovery tells a device that another left."""

@@ -222,7 +222,7 @@ def test_revocation_closes_the_link_immediately():
     bar, till = Puppet(replica, BAR), Puppet(replica, TILL)
     deliver(replica, VENUE.revocation(BAR))
     assert (bar.connected, till.connected) == (False, True)
-    assert "revoked" in replica.closed[-1].reason
+    assert "revoked" in replica.closed[-1].reason.text
     assert replica.closed[-1].blame_peer
     assert replica.node.revocations.number(BAR.certificate.serial) == 1
 

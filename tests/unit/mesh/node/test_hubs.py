@@ -11,7 +11,7 @@ import trio
 from mesh.limits import DIAL_S_MAX
 from mesh.node import Authority, open_node
 from mesh.replication import overlay_events as events
-from mesh.replication.overlay import TAKE_TURNS
+from mesh.replication.close_reasons import Cause
 from mesh.replication.overlay_polling import PollingOverlay
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import HOST
@@ -41,7 +41,7 @@ def test_hub_that_dials_its_members_reaches_the_last_in_its_list(members, dead, 
                     if not is_busy:
                         schedule(0.1, events.LinkInSync(link))
                 case events.Drop(link, reason):
-                    schedule(0.1, events.LinkClosed(link, False, reason == TAKE_TURNS))
+                    schedule(0.1, events.LinkClosed(link, False, reason == Cause.TAKE_TURNS))
     assert not waiting
 
 

@@ -11,7 +11,7 @@ from mesh.advice import Advice, use_advice
 from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.errors import TapmeshError
 from mesh.node import Authority, open_node
-from mesh.replication.node import REVOKED_SUFFIX
+from mesh.replication.close_reasons import Cause
 from mesh.shell.system.lock import lock_directory
 from tests.support.library import HOST
 from tests.support.paths import TREE
@@ -57,7 +57,7 @@ def library_literals():
 def test_no_literal_that_the_library_can_load_mentions_payments():
     # A single word is a key or a role in a stored format.
     found = {(module, text) for module, text in library_literals() if " " in text and PAYMENT_WORDS.search(text)}
-    assert found == {("mesh.replication.node", REVOKED_SUFFIX)}  # Released peers compare it; it is never shown.
+    assert found == {("mesh.replication.close_reasons", Cause.REVOKED.text)}  # Peers compare it; it is never shown.
 
 
 def test_payment_programs_have_their_own_advice_for_every_situation():

@@ -6,9 +6,10 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.limits import CROSSING_S, LINKS_MAX, REFUSED_PEER_S
-from mesh.replication.link_policy import OTHER_INSTANCE, Admitted, Connection, LinkPolicy, Refused, create_overlay
+from mesh.replication.close_reasons import Cause
+from mesh.replication.link_policy import Admitted, Connection, LinkPolicy, Refused, create_overlay
 from mesh.replication.node import Node
-from mesh.replication.overlay import ENOUGH_LINKS, LINKS_WANTED, NEWER_LINK, TAKE_TURNS
+from mesh.replication.overlay import LINKS_WANTED
 from mesh.replication.overlay_events import Drop, LinkClosed
 from mesh.testing.virtual.authority import VenueAuthority
 
@@ -48,15 +49,19 @@ def test_both_ends_of_crossing_dials_keep_the_same_link_in_any_order(orders):
         end = End(own)
         first, second = (end.connect(peer, dialled=dialler is own) for dialler in diallers)
         if diallers[0] is SMALLER:
-            assert second == Refused(NEWER_LINK)
+            assert second == Refused(Cause.NEWER_LINK)
         else:
-            assert second.replaces == Drop(first.opened.link, NEWER_LINK)
+            assert second.replaces == Drop(first.opened.link, Cause.NEWER_LINK)
         assert diallers[end.policy.link_to(peer) - 1] is SMALLER
 
 
 @pytest.mark.parametrize(
     ("second", "reason"),
-    [({"now": CROSSING_S}, NEWER_LINK), ({"dialled": True}, NEWER_LINK), ({"instance": b"restarted"}, OTHER_INSTANCE)],
+    [
+        ({"now": CROSSING_S}, Cause.NEWER_LINK),
+        ({"dialled": True}, Cause.NEWER_LINK),
+        ({"instance": b"restarted"}, Cause.OTHER_INSTANCE),
+    ],
 )
 def test_newer_link_wins_unless_the_dials_crossed(second, reason):
     end = End(SMALLER)
@@ -78,21 +83,21 @@ def test_own_certificate_is_refused_silently():
 def test_blamed_peer_is_banned_for_a_while():
     end = End(SMALLER, [LARGER])
     end.policy.on_closing(1, 0.0, blame_peer=True)
-    assert end.policy.on_closed(1, "a broken chain", 0.0) == LinkClosed(1, blame_peer=True)
+    assert end.policy.on_closed(1, Cause.OTHER, 0.0) == LinkClosed(1, blame_peer=True)
     assert end.connect(LARGER, now=REFUSED_PEER_S - 0.1) == Refused()
     assert isinstance(end.connect(LARGER, now=REFUSED_PEER_S), Admitted)
 
 
 def test_full_device_refuses_bars_but_admits_bridges():
     end = End(SMALLER, BARS[:CAPACITY])
-    assert end.connect(LARGER) == Refused(ENOUGH_LINKS)
+    assert end.connect(LARGER) == Refused(Cause.ENOUGH_LINKS)
     assert end.connect(COURIER).opened.bridges
 
 
 def test_full_device_keeps_the_new_link_of_a_restarted_peer():
     """The old link is reported as closed only later. Until then, it must not count against the capacity."""
     end = End(SMALLER, BARS[:CAPACITY])
-    assert end.connect(BARS[0], instance=b"restarted").replaces == Drop(1, OTHER_INSTANCE)
+    assert end.connect(BARS[0], instance=b"restarted").replaces == Drop(1, Cause.OTHER_INSTANCE)
     assert end.drops == []
 
 
@@ -107,12 +112,12 @@ def test_revoked_peer_is_admitted_despite_a_ban_and_the_capacity():
 def test_gateway_admits_up_to_the_limit_and_then_asks_peers_to_take_turns():
     gateway, bar = End(GATEWAY, BARS[:LINKS_MAX]), End(SMALLER, [GATEWAY])
     gateway.revoked.add(LARGER.serial)
-    assert gateway.connect(SMALLER) == gateway.connect(LARGER) == Refused(TAKE_TURNS)
-    assert bar.policy.on_closed(1, f"the peer said: {TAKE_TURNS}", 0.0) == LinkClosed(1, wait_turn=True)
+    assert gateway.connect(SMALLER) == gateway.connect(LARGER) == Refused(Cause.TAKE_TURNS)
+    assert bar.policy.on_closed(1, Cause.TAKE_TURNS, 0.0) == LinkClosed(1, wait_turn=True)
 
 
 def test_device_between_zones_has_no_room():
-    assert LinkPolicy(COURIER, ()).admit(1, Connection(SMALLER, None, None), None, 0.0) == Refused(ENOUGH_LINKS)
+    assert LinkPolicy(COURIER, ()).admit(1, Connection(SMALLER, None, None), None, 0.0) == Refused(Cause.ENOUGH_LINKS)
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ def test_unsolicited_batch_closes_the_link(replica):
     relay.send_run(run_of(log))
     assert not relay.connected
     assert replica.closed[-1].blame_peer
-    assert "unsolicited" in replica.closed[-1].reason
+    assert "unsolicited" in replica.closed[-1].reason.text
     assert stored_count(replica, log) == 0
     assert isinstance(relay.heard()[-1], messages.Bye)
 
@@ -64,7 +64,7 @@ def test_unknown_genesis_closes_the_link(replica):
     author = Puppet(replica, AUTHOR)
     author.send_run(runs_of(written(AUTHOR, 4), 2)[0])
     assert not author.connected
-    assert "genesis is unknown" in replica.closed[-1].reason
+    assert "genesis is unknown" in replica.closed[-1].reason.text
 
 
 @pytest.mark.proves("S1.11")

@@ -8,6 +8,7 @@ from mesh.core.kinds import Role
 from mesh.limits import BUCKETS_COUNT, KEEPALIVE_S, LINK_SILENCE_S_MAX
 from mesh.replication import events, messages
 from mesh.replication.anti_entropy import LOGS_PER_FRAME as FRONTIER_LOGS_PER_FRAME
+from mesh.replication.close_reasons import Cause, CloseReason
 from mesh.replication.digest_exchange import COMPARE_PAUSE_S
 from mesh.replication.frontier import LogSummary
 from tests.support.replication.node_driver import OneNode, SentMessage, at, holding, hung_up, run_of, taken, written
@@ -96,7 +97,7 @@ def test_zone_change_closes_all_links_without_blame():
 
 def test_bye_closes_the_link_without_blame_and_its_reason_is_sanitised():
     bar = connected(RELAY)
-    reason = "the peer said: över [2J  and out"
+    reason = CloseReason(Cause.OTHER, ("över [2J  and out",), is_from_peer=True)
     assert bar.hears(1, messages.Bye("över\x1b[2J\r\nand\x00out")) == [events.Close(1, reason, blame_peer=False)]
     assert bar.node.links == {}
     assert bar.ticks(LINK_SILENCE_S_MAX + 1) == []
@@ -110,7 +111,7 @@ def test_message_before_a_bye_in_the_same_read_is_handled():
     ours = buckets(bar)
     assert bar.does(events.Received(1, data)) == [
         SentMessage(1, ours),
-        events.Close(1, "the peer said: enough", blame_peer=False),
+        events.Close(1, CloseReason(Cause.OTHER, ("enough",), is_from_peer=True), blame_peer=False),
     ]
 
 

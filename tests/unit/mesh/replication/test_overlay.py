@@ -8,13 +8,12 @@ import pytest
 
 from mesh.limits import DIALS_MAX, DISCOVERED_NAMES_MAX, LINKS_MAX, REFUSED_PEER_S
 from mesh.replication import overlay_events
+from mesh.replication.close_reasons import Cause
 from mesh.replication.overlay import (
-    ENOUGH_LINKS,
     LINKS_ACROSS_WANTED,
     LINKS_WANTED,
     RETRY_LACKING_S_MAX,
     ROTATE_S,
-    ROTATED,
     SETTLE_S,
     SLOW_DIAL_S,
     SPREAD_S,
@@ -167,8 +166,8 @@ def test_late_discovery_drops_the_newest_excess_links():
     assert not device.drops
     device.found(*map(name, range(CAPACITY + 2)))
     assert [(node, reason) for _, node, reason in device.drops] == [
-        (name(CAPACITY), ENOUGH_LINKS),
-        (name(CAPACITY + 1), ENOUGH_LINKS),
+        (name(CAPACITY), Cause.ENOUGH_LINKS),
+        (name(CAPACITY + 1), Cause.ENOUGH_LINKS),
     ]
 
 
@@ -333,7 +332,7 @@ def test_rotation_connects_before_it_disconnects():
     first = set(device.links.values())
     device.run(ROTATE_S * 1.5)
     (at, dropped, reason) = device.drops[0]
-    assert reason == ROTATED
+    assert reason == Cause.ROTATED
     assert dropped in first
     newest_at, newest = device.dials[LINKS_WANTED]
     assert newest_at <= at
@@ -375,7 +374,7 @@ def test_only_outbound_surplus_links_are_dropped():
         device.link(node)
     device.run(ROTATE_S * 1.5)
     assert len(device.links) == LINKS_WANTED + 1
-    assert device.drops[0][2] == ENOUGH_LINKS
+    assert device.drops[0][2] == Cause.ENOUGH_LINKS
     device.run(ROTATE_S * 10)
     assert set(inbound) <= set(device.links.values()), "inbound links stay"
     assert len(device.links) >= LINKS_WANTED

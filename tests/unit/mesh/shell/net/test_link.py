@@ -25,4 +25,4 @@ async def test_link_that_breaks_while_more_waits_to_be_sent_ends_alone(tmp_path)
         link.send(b"first")
         with link.scope:
             await link.run(device)
-    assert link.closing == "the connection was lost (reset by the peer)"
+    assert str(link.closing) == "the connection was lost (reset by the peer)"
