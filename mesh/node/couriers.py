@@ -65,7 +65,7 @@ class _MemberEndpoints(Endpoints):
             self._host.errors.report("phones", problem)
         else:
             self._host.errors.clear("phones")
-        snapshot, held_back = await self.chunks.snapshot(), self._host.node.holdback
+        snapshot, held_back = await self.chunks.snapshot(), self._host.node.waits.holdback
         logs = {log_id: log for log_id, log in snapshot.items() if log_id not in held_back}
         state = DeviceState(logs, self._zone, self._keys.can_encrypt, has_rotated=False, keeps_order=True)
         _, transfers = await self._plan_transfers(state, request)

@@ -59,16 +59,16 @@ class IndexHost(Host):
         """Peers may need the node until about this time, in order to finish their own waits."""
         self.followers = trio.lowlevel.ParkingLot()
         self.node.keep_author_order()
-        self.node.surveyor.covers_quarantine = True
+        self.node.waits.surveyor.covers_quarantine = True
 
     @contextmanager
     def importing(self) -> Iterator[None]:
         """Hold back new logs whose predecessors are missing, because the block may import those too."""
-        self.node.holdback.imports += 1
+        self.node.waits.holdback.imports += 1
         try:
             yield
         finally:
-            self.node.holdback.imports -= 1
+            self.node.waits.holdback.imports -= 1
             self.post(events.Tick())
 
     async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:

@@ -18,7 +18,7 @@ class UnreadLogs:
 
     def __init__(self, host: IndexHost, *, ordered: bool) -> None:
         self._index, self._logs = host.index, host.node.frontier.logs
-        self._held_back = host.node.holdback if ordered else ()
+        self._held_back = host.node.waits.holdback if ordered else ()
         self._index_version = 0
         self._unread: set[bytes] = set()
         self._heaps = OrderedDict[int, list[tuple[tuple[int, int, bytes], bytes]]]()

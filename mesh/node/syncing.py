@@ -33,7 +33,9 @@ async def linger(host: IndexHost) -> None:
     """Delay a close that follows a wait. Peers that run the same program are probably about to finish theirs."""
     with trio.move_on_at(host.linger_until + _LINGER_S_MAX):
         while host.node.links and (  # noqa: ASYNC110
-            trio.current_time() < host.linger_until or host.node.pending_logs or host.node.barriers.due_at < math.inf
+            trio.current_time() < host.linger_until
+            or host.node.pending_logs
+            or host.node.waits.barriers.due_at < math.inf
         ):
             await trio.sleep(POLL_S)
         if host.node.links:
@@ -45,18 +47,18 @@ async def wait_synced(host: IndexHost, names: Collection[str]) -> None:
     """See `Node.wait_synced`."""
     node, nonce = host.node, secrets.token_bytes(NONCE_BYTES)
     tokens = {nonce + hash_name(name) for name in names if name != host.certificate.name}
-    named = {token: NamedBarrier(node.surveyor, token) for token in tokens}
-    node.barriers.own |= named
+    named = {token: NamedBarrier(node.waits.surveyor, token) for token in tokens}
+    node.waits.barriers.own |= named
     started_at = trio.current_time()
     try:
         await _pass_barriers(host, named.values())
     finally:
         for token in tokens:
-            del node.barriers.own[token]
+            del node.waits.barriers.own[token]
     now = trio.current_time()
     host.linger_until = now + min(now - started_at, _LINGER_S_MAX)
-    for log_id in list(node.holdback):  # What has arrived must also be readable.
-        while log_id in node.holdback:  # noqa: ASYNC110
+    for log_id in list(node.waits.holdback):  # What has arrived must also be readable.
+        while log_id in node.waits.holdback:  # noqa: ASYNC110
             await trio.sleep(POLL_S)
 
 
@@ -69,7 +71,7 @@ async def _pass_barriers(host: IndexHost, named: Collection[NamedBarrier]) -> No
         for link, peer in host.node.links.items():
             earlier = direct.get(peer.serial)
             if not (has_enough_peers if earlier is None else earlier.has_passed or earlier.is_connected):
-                direct[peer.serial] = Barrier(host.node.surveyor, link, now)
+                direct[peer.serial] = Barrier(host.node.waits.surveyor, link, now)
         if direct and now >= retry_at:
             retry_at = now + min(RETRY_S_MAX, max(10 * POLL_S, now - started_at))
             for member in named:

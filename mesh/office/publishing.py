@@ -196,7 +196,7 @@ class PublishingRound:
         node, current = self._device.node, self._version()
         for link, peer in node.links.items():
             if link not in self._barriers and self._confirmed_versions.get(peer.node) != current:
-                self._barriers[link] = peer, current, Barrier(node.surveyor, link, now)
+                self._barriers[link] = peer, current, Barrier(node.waits.surveyor, link, now)
         for link, (peer, version, barrier) in list(self._barriers.items()):
             if barrier.poll(now) if now < barrier.started_at + _BACKLOG_S else barrier.poll(now, self._is_essential):
                 del self._barriers[link]

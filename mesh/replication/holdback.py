@@ -17,7 +17,6 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.core.lineage import log_order
 from mesh.replication.events import Accepted, Effect
-from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.peer import PeerState
 from mesh.replication.survey import Survey, Surveyor
 
@@ -35,8 +34,9 @@ class _HeldLog:
 class HoldbackQueue:
     """The logs that one node holds back. Only each author's oldest is examined, so the others cost nothing."""
 
-    def __init__(self, surveyor: Surveyor, fetches: FetchScheduler) -> None:
-        self._surveyor, self._fetches, self._logs = surveyor, fetches, surveyor.frontier.logs
+    def __init__(self, surveyor: Surveyor) -> None:
+        self._surveyor, self._logs = surveyor, surveyor.frontier.logs
+        self.is_enabled = False
         self.imports = 0
         """The number of imports in progress, any of which may bring a predecessor."""
         self.due_at = math.inf
@@ -52,6 +52,8 @@ class HoldbackQueue:
         return iter(self._held)
 
     def hold_new_logs(self, effects: list[Effect], now: float) -> None:
+        if not self.is_enabled:
+            return
         new = [e for e in effects if isinstance(e, Accepted) and e.run.first_seq == 0 and not e.on_disk]
         for order, log_id in sorted((log_order(accepted.genesis), accepted.run.log_id) for accepted in new):
             genesis = self._logs[log_id].genesis
@@ -92,7 +94,7 @@ class HoldbackQueue:
         yield from held.offered_by.values()
         yield from (survey.peer for survey in held.surveys if not survey.is_done)
         # A lost log hides its own predecessors, and an offer does not name the author.
-        for log_id, link, head in self._fetches.offers():
+        for log_id, link, head in self._surveyor.fetches.offers():
             log = self._logs.get(log_id)
             if (log is None or _precedes(log.genesis, held.genesis)) and self._surveyor.lacks(log_id, head):
                 yield self._surveyor.links[link]

@@ -15,6 +15,15 @@ Both learn of missing entries, which :mod:`.fetch_scheduler` then requests. An i
 5. An `Accepted` effect tells the caller to store it, and it is pushed or announced to other peers.
 
 Under load, small batches of money and telemetry logs wait briefly before step 1 (:mod:`.deferral`).
+
+An event's handler mostly records what it learned. :meth:`Node.handle` then acts on the new state, in this order:
+
+a. Close the links to newly revoked peers. This comes first, so that no later step picks or addresses them.
+b. Push accepted batches. That records which peers have them, so that (e) queues announcements only for the others.
+c. Advance :mod:`.waits`. Peers that asked for a held-back log were refused, so (e) must announce it on its release.
+d. Request missing entries. Every link that this event closes is gone by now, so its requests move to other peers.
+e. Announce new heads.
+f. Advance anti-entropy, the fallback. Its digests queue behind the requests and announcements, which fill gaps sooner.
 """
 
 from __future__ import annotations
@@ -27,8 +36,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, verify_signature
 from mesh.core.kinds import Role
-from mesh.core.quota import Quotas
-from mesh.core.revocation import Revocations, parse_revocation
+from mesh.core.revocation import parse_revocation
 from mesh.core.zone import accepts_zone, plain_zone
 from mesh.errors import PeerError
 from mesh.limits import KEEPALIVE_S, LINK_SILENCE_S_MAX, WANT_RETRY_S, WANTS_IN_FLIGHT_PER_LINK_MAX
@@ -36,7 +44,6 @@ from mesh.replication import events, messages
 from mesh.replication.announcements import Announcer
 from mesh.replication.anti_entropy import AntiEntropy
 from mesh.replication.backlog import Backlog, BacklogMonitor
-from mesh.replication.barrier import REPLY, REQUEST, BarrierRelay
 from mesh.replication.broadcast_tree import BroadcastTrees
 from mesh.replication.close_reasons import Cause, CloseReason, parse_bye
 from mesh.replication.deferral import DeferredMessages, LinkMessage
@@ -44,33 +51,18 @@ from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Branch, Frontier
-from mesh.replication.holdback import HoldbackQueue
 from mesh.replication.ingest import Ingester, authenticate
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
 from mesh.replication.priority import LIVE_ENTRIES_MAX
 from mesh.replication.progress import LinkSnapshot, NodeStatus, PeerOffer, ProgressTracker
+from mesh.replication.revocation_notice import build_notices, verify_notice
 from mesh.replication.session import Session
-from mesh.replication.survey import PING, Surveyor
+from mesh.replication.survey import Surveyor
+from mesh.replication.waits import Waits
 
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""
-
-
-class UnsolicitedBatch(PeerError):
-    """The peer sent a log that it did not write and that we never requested."""
-
-
-class UnknownGenesis(PeerError):
-    """The peer sent the middle of an unknown log. Without its genesis, the author cannot be verified."""
-
-
-class TooManyWants(PeerError):
-    """The peer has more requests in flight than the protocol allows."""
-
-
-class MisdirectedRevocation(PeerError):
-    """The peer's revocation notice concerns a third device."""
 
 
 class Node:
@@ -84,6 +76,9 @@ class Node:
         self.frontier = Frontier()
         self._ingester = Ingester(self.frontier, root)
         self._admission = self._ingester.admission
+        self.quotas, self.revocations = self._admission.quotas, self._ingester.revocations
+        self.untrusted_from = self._ingester.untrusted_from
+        """The first untrusted seq of each log that has a fork or a bad signature."""
         self._identity = identity
         self._root = root
         self.zone = zone
@@ -93,7 +88,8 @@ class Node:
         """By node name: when a link last delivered a new entry of that author."""
         self._links: dict[int, PeerState] = {}
         self._fetches = FetchScheduler(self._needs_no_request, self.frontier.missing_entries)
-        self._backlog = BacklogMonitor(self._fetchable_entries, self.revocations)
+        self.backlog_monitor = BacklogMonitor(self._fetchable_entries, self.revocations)
+        """The source of :meth:`backlog`. Downloads that do not use a link also report to it."""
         self._trees = BroadcastTrees(self._ingester.own)
         self._announcer = Announcer(self.frontier, self._ingester.own, identity.serial, self._trees.hops)
         self._plumtree = Plumtree(self.frontier, self._links, self._ingester.own, self._trees, self._announcer)
@@ -101,13 +97,11 @@ class Node:
         """Logs that had no tree parent before this event. Peers probably lack one too, so announce them promptly."""
         self._progress = ProgressTracker(self.frontier)
         self._anti_entropy = AntiEntropy(
-            self.frontier, self._links, self._ingester, self._fetches, self._progress, self._backlog
+            self.frontier, self._links, self._ingester, self._fetches, self._progress, self.backlog_monitor
         )
-        self._durability = DurabilityTracker(self.frontier, self._ingester.own, self._ingester.untrusted_from)
+        self._durability = DurabilityTracker(self.frontier, self._ingester.own, self.untrusted_from)
         self._deferred = DeferredMessages(self.frontier)
-        self.surveyor = Surveyor(self.frontier, self._links, self._fetches, self.would_store)
-        self.barriers = BarrierRelay(self.surveyor)
-        self.holdback = HoldbackQueue(self.surveyor, self._fetches)
+        self.waits = Waits(Surveyor(self.frontier, self._links, self._fetches, self.would_store))
         self._timer_at = math.inf
         """Lower bound for the next request timeout, keepalive or idle timeout."""
 
@@ -119,49 +113,28 @@ class Node:
         A peer's protocol violation is not raised: it becomes a `Close` effect for that link.
         """
         effects: list[Effect] = []
-        if isinstance(event, events.LinkDown) or (isinstance(event, events.Tick) and now >= self._deferred.due_at):
+        at_tick = isinstance(event, events.Tick)
+        # Deferred messages go before a `LinkDown`, because those of a forgotten link are discarded.
+        if isinstance(event, events.LinkDown) or (at_tick and now >= self._deferred.due_at):
             self._on_messages(self._deferred.take(now), now, effects)
-        match event:
-            case events.Received(link, data):
-                if self._receive(link, data, now, effects):
-                    return effects
-            case events.Tick():
-                self._tick(now, effects)
-            case (
-                events.OwnAppended()
-                | events.BatchImported()
-                | events.ReadBackDone()
-                | events.SignatureFailed()
-                | events.RevocationImported()
-            ):
-                self._on_local_event(event, effects)
-            case events.LinkUp():
-                self._link_up(event, now, effects)
-            case events.LinkSlow(link):
-                self._link_slow(link, now)
-            case events.LinkDown(link):
-                self._forget(link)
-            case events.Located():
-                self._on_located(event)
-            case events.Stored(heights):
-                effects += self._durability.on_stored(heights, self.links)
-            case events.ZoneChanged(zone):
-                self.zone = zone
-                for link in list(self._links):
-                    self._drop(link, CloseReason(Cause.ZONE_CHANGED), effects, blame_peer=False)
+        if not isinstance(event, events.Received):
+            self._on_event(event, now, effects)
+        elif self._receive(event.link, event.data, now, effects):
+            return effects  # Everything was deferred, so there is nothing new to act on.
+        # The module's docstring explains the order of these steps.
         if effects:
-            if any(isinstance(effect, events.Revoked) for effect in effects):
-                self._drop_revoked(effects)
+            self._drop_revoked(effects)
             self._plumtree.push(effects)
-        self._advance_waits(now, effects, at_tick=isinstance(event, events.Tick))
+        for log_id in self.waits.advance(now, effects, at_tick=at_tick):
+            self._ingester.new_heads[log_id] = self.frontier.logs[log_id].heads()[-1]
         self._send_wants(now, effects)
         self._send_announcements(now, effects)
-        self._anti_entropy.advance(now, effects, at_tick=isinstance(event, events.Tick))
+        self._anti_entropy.advance(now, effects, at_tick=at_tick)
         return effects
 
     def deadline(self) -> float:
         """Return the time of the next `Tick`, or infinity if no timer is pending."""
-        waits_at = -math.inf if self.surveyor.has_frames else min(self.barriers.due_at, self.holdback.due_at)
+        waits_at = self.waits.due_at
         return min(self._timer_at, self._anti_entropy.due_at, self._announcer.due_at, self._deferred.due_at, waits_at)
 
     def wanted_bytes(self, link: int) -> int:
@@ -203,27 +176,6 @@ class Node:
         self._ingester.revoke(parse_revocation(body, self._root), effects)
         return effects
 
-    def _on_local_event(
-        self,
-        event: events.OwnAppended
-        | events.BatchImported
-        | events.ReadBackDone
-        | events.SignatureFailed
-        | events.RevocationImported,
-        effects: list[Effect],
-    ) -> None:
-        match event:
-            case events.OwnAppended(batch):
-                self._ingester.append_own(batch, effects)
-            case events.BatchImported(genesis, batch):
-                self._ingester.offer(genesis, batch, effects)
-            case events.ReadBackDone(token, entries):
-                self._ingester.on_read_back(token, entries, effects)
-            case events.SignatureFailed(log_id, seq):
-                self._ingester.distrust(log_id, seq, effects)
-            case events.RevocationImported(statement):
-                self._ingester.revoke(statement, effects)
-
     def _needs_no_request(self, log_id: bytes, target: Position, allow_detached: bool) -> bool:
         return self.frontier.holds(log_id, target, allow_detached) or self._admission.would_refuse(log_id, target)
 
@@ -247,24 +199,6 @@ class Node:
         return self._admission.version
 
     @property
-    def backlog_monitor(self) -> BacklogMonitor:
-        """The source of :meth:`backlog`, for downloads that do not use a link."""
-        return self._backlog
-
-    @property
-    def quotas(self) -> Quotas:
-        return self._admission.quotas
-
-    @property
-    def revocations(self) -> Revocations:
-        return self._ingester.revocations
-
-    @property
-    def untrusted_from(self) -> dict[bytes, int]:
-        """The first untrusted seq of each log that has a fork or a bad signature."""
-        return self._ingester.untrusted_from
-
-    @property
     def links(self) -> dict[int, DeviceCertificate]:
         """The peers whose hello has been accepted, by link."""
         return {link_id: link.peer for link_id, link in self._links.items() if link.live}
@@ -281,11 +215,11 @@ class Node:
 
     def backlog(self, now: float) -> Backlog | None:
         """Return the progress of catching up if this device is far behind its peers, otherwise None."""
-        return self._backlog.current(now)
+        return self.backlog_monitor.current(now)
 
     def keep_author_order(self) -> None:
         """Transfer each author's oldest log first, and hold back logs that overtake their predecessors."""
-        self._anti_entropy.oldest_first = True
+        self._anti_entropy.oldest_first = self.waits.holdback.is_enabled = True
 
     def own_replicas(self) -> list[OwnLogReplicas]:
         """Return the replication state of this device's own logs, at a cost that does not depend on other logs."""
@@ -299,7 +233,39 @@ class Node:
         offers = (PeerOffer(log_id, link, target) for log_id, link, target in self._fetches.offers())
         return self._progress.status(links, offers, self.own_replicas(), now)
 
-    # -- Links and messages ----------------------------------------------------------------------------------------
+    # -- Events, links and messages --------------------------------------------------------------------------------
+
+    def _on_event(self, event: events.Event, now: float, effects: list[Effect]) -> None:
+        assert not isinstance(event, events.Received), "messages may be deferred, so `handle` receives them"
+        match event:
+            case events.Tick():
+                self._tick(now, effects)
+            case events.OwnAppended(batch):
+                self._ingester.append_own(batch, effects)
+            case events.BatchImported(genesis, batch):
+                self._ingester.offer(genesis, batch, effects)
+            case events.ReadBackDone(token, entries):
+                self._ingester.on_read_back(token, entries, effects)
+            case events.SignatureFailed(log_id, seq):
+                self._ingester.distrust(log_id, seq, effects)
+            case events.RevocationImported(statement):
+                self._ingester.revoke(statement, effects)
+            case events.LinkUp():
+                self._link_up(event, now, effects)
+            case events.LinkSlow(link):
+                if link in self._links:
+                    self._fetches.link_slow(link, now)
+                    self._anti_entropy.link_slow(link, now)
+            case events.LinkDown(link):
+                self._forget(link)
+            case events.Located():
+                self._on_located(event)
+            case events.Stored(heights):
+                effects += self._durability.on_stored(heights, self.links)
+            case events.ZoneChanged(zone):
+                self.zone = zone
+                for link in list(self._links):
+                    self._drop(link, CloseReason(Cause.ZONE_CHANGED), effects, blame_peer=False)
 
     def _drop(self, link_id: int, reason: CloseReason, effects: list[Effect], *, blame_peer: bool = True) -> None:
         self._forget(link_id)
@@ -307,10 +273,10 @@ class Node:
         effects.append(events.Close(link_id, reason, blame_peer))
 
     def _link_up(self, event: events.LinkUp, now: float, effects: list[Effect]) -> None:
-        link_id, peer = event.link, event.peer
-        self._links[link_id] = PeerState(peer, Session(self._root.venue_id, is_extended=event.is_extended), now, now)
+        link_id, peer, session = event.link, event.peer, Session(self._root.venue_id, is_extended=event.is_extended)
+        self._links[link_id] = PeerState(peer, session, now, now)
         self._timer_at = min(self._timer_at, now + KEEPALIVE_S)
-        self._send_revocation(link_id, self._identity, effects)
+        effects += build_notices(link_id, session, self._identity.serial, self.revocations)
         if peer.serial in self.revocations:
             self._refuse_revoked(link_id, effects)
         elif not self._adopts_zone_of(peer):
@@ -326,38 +292,23 @@ class Node:
         self._anti_entropy.link_up(link_id, digest, leads=self._identity.serial <= link.peer.serial)
         effects.append(Send(link_id, link.session.hello(zone, digest, self.frontier.quarantine_digest())))
 
-    def _link_slow(self, link_id: int, now: float) -> None:
-        if link_id in self._links:
-            self._fetches.link_slow(link_id, now)
-            self._anti_entropy.link_slow(link_id, now)
-
     def _drop_revoked(self, effects: list[Effect]) -> None:
-        """Close the links to revoked peers, and cancel the transfers to them in `effects`."""
+        """Close the links to revoked peers, and cancel the transfers to them, if `effects` has a revocation."""
+        if not any(isinstance(effect, events.Revoked) for effect in effects):
+            return
         revoked_links = {link_id for link_id, link in self._links.items() if link.peer.serial in self.revocations}
         effects[:] = [
             effect for effect in effects if not isinstance(effect, events.Serve) or effect.link not in revoked_links
         ]
         for link_id in sorted(revoked_links):
             self._refuse_revoked(link_id, effects)
-        for link_id in self._links:
-            self._send_revocation(link_id, self._identity, effects)
+        for link_id, link in self._links.items():
+            effects += build_notices(link_id, link.session, self._identity.serial, self.revocations)
 
     def _refuse_revoked(self, link_id: int, effects: list[Effect]) -> None:
-        peer = self._links[link_id].peer
-        self._send_revocation(link_id, peer, effects)
-        self._drop(link_id, CloseReason(Cause.REVOKED, (peer.name,)), effects)
-
-    def _send_revocation(self, link_id: int, device: DeviceCertificate, effects: list[Effect]) -> None:
-        """Prove that one end of a link is revoked, if it is. A revoked gateway may be its site's only source."""
-        if device.serial in self.revocations and self._links[link_id].session.is_extended:
-            notice = messages.RevocationNotice(self.revocations.holding(device.serial)[0].body)
-            effects.append(Send(link_id, messages.encode_message(notice)))
-
-    def _on_revocation_notice(self, peer: DeviceCertificate, body: bytes, effects: list[Effect]) -> None:
-        statement = parse_revocation(body, self._root)
-        if statement.serial not in {self._identity.serial, peer.serial}:
-            raise MisdirectedRevocation("a revocation notice must concern its sender or its receiver")
-        self._ingester.revoke(statement, effects)
+        link = self._links[link_id]
+        effects += build_notices(link_id, link.session, link.peer.serial, self.revocations)
+        self._drop(link_id, CloseReason(Cause.REVOKED, (link.peer.name,)), effects)
 
     def _forget(self, link_id: int) -> None:
         if self._links.pop(link_id, None) is not None:
@@ -366,7 +317,7 @@ class Node:
         self._durability.link_down(link_id)
         self._anti_entropy.link_down(link_id)
         self._fetches.link_down(link_id)
-        self.surveyor.link_down(link_id)
+        self.waits.surveyor.link_down(link_id)
 
     def _receive(self, link_id: int, data: bytes, now: float, effects: list[Effect]) -> bool:
         """Handle or defer the messages that `data` completes. Return True if there were some, and all now wait."""
@@ -385,8 +336,8 @@ class Node:
 
     def _on_messages(self, group: list[LinkMessage], now: float, effects: list[Effect]) -> None:
         for link_id, message in group:
-            if (link := self._links.get(link_id)) is not None:
-                self.surveyor.on_message(link_id, message)
+            link = self._links.get(link_id)
+            if link is not None and not self.waits.intercept(link_id, message, now, effects):
                 try:
                     self._on_message(link_id, link, message, now, effects)
                 except PeerError as error:
@@ -408,7 +359,7 @@ class Node:
                 self._anti_entropy.on_announce(link_id, message)
                 self._plumtree.on_announce(link_id, message, effects)
             case messages.Want():
-                self._on_want(link_id, link, message, now, effects)
+                self._on_want(link_id, link, message, effects)
             case messages.Missing(log_id, target):
                 self._fetches.on_missing(link_id, log_id, target)
                 self._trees.remove_parent(link_id, log_id)
@@ -426,7 +377,8 @@ class Node:
             case messages.Clock():
                 effects.append(events.ClockReceived(message))
             case messages.RevocationNotice(body):
-                self._on_revocation_notice(link.peer, body, effects)
+                statement = verify_notice(body, self._root, {self._identity.serial, link.peer.serial})
+                self._ingester.revoke(statement, effects)
             case messages.Bye(reason):
                 self._forget(link_id)
                 effects.append(events.Close(link_id, parse_bye(reason), blame_peer=False))
@@ -443,25 +395,19 @@ class Node:
         link.live, link.zone = True, hello.zone
         effects.append(events.PeerReady(link_id, link.peer))
         self._progress.on_hello(link_id, now)
-        self.barriers.on_hello(link.peer.name, now)
+        self.waits.barriers.on_hello(link.peer.name, now)
         effects += self._durability.on_hello(link_id, link.peer, hello.digest)
         self._anti_entropy.on_hello(link_id, hello.digest, hello.quarantine_digest, now, effects)
 
-    def _on_want(self, link_id: int, link: PeerState, want: messages.Want, now: float, effects: list[Effect]) -> None:
-        if want.log_id == PING.log_id:
-            effects += self.surveyor.answer_ping(link_id, want)
-            return
-        if want.log_id in {REQUEST, REPLY}:
-            self.barriers.on_want(link_id, want, now)
-            return
+    def _on_want(self, link_id: int, link: PeerState, want: messages.Want, effects: list[Effect]) -> None:
         log = self.frontier.logs.get(want.log_id)
         branch = None if log is None else log.branch_to_serve(want.target)
-        if log is None or branch is None or want.log_id in self.holdback:
+        if log is None or branch is None or want.log_id in self.waits.holdback:
             effects.append(Send(link_id, messages.encode_message(messages.Missing(want.log_id, want.target))))
             return
         link.serving += 1
         if link.serving > WANTS_IN_FLIGHT_PER_LINK_MAX:
-            raise TooManyWants(f"more than {WANTS_IN_FLIGHT_PER_LINK_MAX} wants open at once")
+            raise PeerError(f"more than {WANTS_IN_FLIGHT_PER_LINK_MAX} wants open at once")
         self._plumtree.on_want(link_id, want, branch, effects)
 
     def _on_located(self, event: events.Located) -> None:
@@ -488,7 +434,7 @@ class Node:
             self._fetches.offer(link_id, log_id, Position(batch.last_seq, batch.tip_id))
             return
         if log_id not in link.requested and genesis.certificate.log_key != link.peer.log_key:
-            raise UnsolicitedBatch("unsolicited batch: the log was not requested, and the peer is not its author")
+            raise PeerError("unsolicited batch: the log was not requested, and the peer is not its author")
         batch = authenticate(validate_batch(log_id, entries, message.blob), genesis.certificate.log_key)
         self._progress.on_batch(link_id, log_id, message.count, len(message.blob), now)
         if log is None:
@@ -513,7 +459,7 @@ class Node:
         stored = sum(len(effect.run.ids) for effect in effects[before:] if isinstance(effect, events.Accepted))
         if stored:
             self.heard_at[genesis.certificate.node] = now
-        self._backlog.on_delivered(link.peer.serial, stored, now)
+        self.backlog_monitor.on_delivered(link.peer.serial, stored, now)
         self._plumtree.on_batch(link_id, batch, message.hops, now, effects, is_new=is_new)
 
     def _genesis_of(self, log_id: bytes, entries: list[bytes]) -> Genesis | None:
@@ -521,21 +467,10 @@ class Node:
         if entry_id(entries[0])[:LOG_ID_BYTES] != log_id:
             if self._admission.was_refused(log_id):
                 return self.quotas.deferred(log_id)
-            raise UnknownGenesis("batch of a log whose genesis is unknown")
+            raise PeerError("batch of a log whose genesis is unknown")
         return parse_genesis(entries[0], self._root)
 
     # -- Requests and timers ---------------------------------------------------------------------------------------
-
-    def _advance_waits(self, now: float, effects: list[Effect], *, at_tick: bool) -> None:
-        if self._anti_entropy.oldest_first:
-            self.holdback.hold_new_logs(effects, now)
-        if at_tick:
-            self.barriers.advance(now)
-            for log_id in self.holdback.release(now):
-                effects.append(events.LogReleased(log_id))
-                self._ingester.new_heads[log_id] = self.frontier.logs[log_id].heads()[-1]
-        if self.surveyor.has_frames:
-            effects += self.surveyor.take_frames()
 
     def _send_wants(self, now: float, effects: list[Effect]) -> None:
         if self._fetches.may_fetch:
@@ -558,7 +493,7 @@ class Node:
     def _tick(self, now: float, effects: list[Effect]) -> None:
         """Expire requests, close idle links, send keepalives and reset the timer."""
         self._timer_at = self._fetches.expire(now)
-        self._backlog.current(now)
+        self.backlog_monitor.current(now)
         keepalive_due = any(link.live and now >= link.sent_at + KEEPALIVE_S for link in self._links.values())
         for link_id, link in list(self._links.items()):
             if now >= link.received_at + LINK_SILENCE_S_MAX:

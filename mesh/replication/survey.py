@@ -59,7 +59,7 @@ class Surveyor:
         would_store: Callable[[bytes, Position], bool],
     ) -> None:
         self.frontier, self.links, self.would_store = frontier, links, would_store
-        self._fetches, self.covers_quarantine = fetches, False
+        self.fetches, self.covers_quarantine = fetches, False
         self._outgoing: list[Send] = []
         self._starting: set[int] = set()
         self._queues: dict[int, list[Survey]] = {}
@@ -138,7 +138,7 @@ class Surveyor:
     def _is_fetching_quarantined(self) -> bool:
         """The author of a log that is not stored yet may be revoked too."""
         logs, quarantined = self.frontier.logs, self.frontier.quarantined
-        return any(log_id in quarantined or log_id not in logs for log_id, _, _ in self._fetches.offers())
+        return any(log_id in quarantined or log_id not in logs for log_id, _, _ in self.fetches.offers())
 
     def _quarantine_digest(self) -> bytes:
         return self.frontier.quarantine_digest().ljust(len(NO_PREV), b"\0") if self.covers_quarantine else NO_PREV

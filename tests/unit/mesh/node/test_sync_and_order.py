@@ -98,11 +98,11 @@ async def test_wait_covers_the_kept_entries_of_a_revoked_member(start, tmp_path,
             await Authority(tmp_path / "authority").revoke("a", b, keep=entries[:2])
             await c.wait_synced()
             for node in (b, c):  # Only the wait itself may transfer them.
-                for peer in host_of(node).node.surveyor.links.values():
+                for peer in host_of(node).node.waits.surveyor.links.values():
                     peer.quarantine_sent_at = float("inf")
             for event in imports:
                 host_of(b).post(event)
-            for peer in host_of(b).node.surveyor.links.values():
+            for peer in host_of(b).node.waits.surveyor.links.values():
                 peer.announcements.clear()
             await {"b": b, "c": c}[waiter].wait_synced()
         assert (await read(c))[1:] == entries[:2]

@@ -22,13 +22,13 @@ def world():
 
 
 def start(world, end):
-    barrier = Barrier(end.owner.node.surveyor, end.number, world.now)
+    barrier = Barrier(end.owner.node.waits.surveyor, end.number, world.now)
     return lambda *arguments: barrier.poll(world.now, *arguments)
 
 
 def start_named(world, host, name):
     token = world.next_number().to_bytes(NONCE_BYTES, "big") + hash_name(name)
-    barrier = host.node.barriers.own[token] = NamedBarrier(host.node.surveyor, token)
+    barrier = host.node.waits.barriers.own[token] = NamedBarrier(host.node.waits.surveyor, token)
 
     def poll():
         barrier.retry()
@@ -122,7 +122,7 @@ def test_relayed_requests_are_bounded(world, monkeypatch):
     peer = Puppet(hub, other.device)
     for number in range(10):
         peer.say(Want(barriers.REQUEST, Position(1, bytes([number]) * 32), ()))
-    assert len(hub.node.barriers._relayed) == len(hub.node.barriers._active) == 3
+    assert len(hub.node.waits.barriers._relayed) == len(hub.node.waits.barriers._active) == 3
 
 
 @pytest.mark.parametrize("lengths", [(1, 1), (1, 3), (3, 1)])

@@ -16,7 +16,7 @@ def world():
 
 
 def deliverable(host, logs):
-    return [log for log in logs if log.log_id in host.node.frontier.logs and log.log_id not in host.node.holdback]
+    return [log for log in logs if log.log_id in host.node.frontier.logs and log.log_id not in host.node.waits.holdback]
 
 
 def count_in_order(host, logs):
@@ -78,7 +78,7 @@ def test_relay_whose_download_pauses_does_not_pass_the_gap_on(world):
     world.link(relay, follower)
     end = world.link(author, relay)
     logs = world.write_logs(author, 1, after=logs)
-    assert world.until(lambda: logs[-1].log_id in relay.node.holdback)
+    assert world.until(lambda: logs[-1].log_id in relay.node.waits.holdback)
     world.unlink(end)
     assert not world.until(lambda: count_in_order(follower, logs) == len(logs), STALL_ROUNDS // 2)
     world.link(author, relay)
