@@ -50,7 +50,6 @@ class IndexHost(Host):
             zone=_ZONE,
             runtime=SYSTEM_RUNTIME,
         )
-        self.on_notice = self._on_notice
         self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
         self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
         self.errors, self.confirmations = LastErrors(), Confirmations(self)
@@ -105,7 +104,7 @@ class IndexHost(Host):
         if isinstance(effect, events.Relabel | events.Attached | events.LogReleased):  # Entries have become readable.
             self.index.touch(effect.log_id)
 
-    def _on_notice(self, notice: host_notices.HostNotice) -> None:
+    def notify(self, notice: host_notices.HostNotice) -> None:
         match notice:
             case host_notices.PeerConnected(peer):
                 self.confirmations.reconnected.add(peer.serial)

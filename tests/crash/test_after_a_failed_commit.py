@@ -63,7 +63,7 @@ async def test_replica_stops_writing_after_a_failed_batch(vfs: DiskVfs, tmp_path
     replica.put(partial(write, first=0, last=4), 1)
     with pytest.raises(ExceptionGroup) as raised:  # noqa: PT012 - the failure arrives in the background
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(replica.run)
+            nursery.start_soon(replica.run, dict, lambda heights: None, trio.lowlevel.checkpoint)
             await replica.flushed()
             fail_once(vfs.disk)
             replica.put(partial(write, first=5, last=9), 5_000_000)

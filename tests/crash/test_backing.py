@@ -70,11 +70,9 @@ class Life:
         writer = BatchStore(self._path, Durability.PROCESS, vfs=self._vfs.name)
         reader = BatchStore(self._path, Durability.PROCESS, vfs=self._vfs.name, read_only=True)
         replica = Replica(writer, reader, at_once)
-        replica.take_changed_heights = lambda: dict(self.put)
-        replica.on_durable = self.said.update
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(replica.run)
+                nursery.start_soon(replica.run, lambda: dict(self.put), self.said.update, trio.lowlevel.checkpoint)
                 for number in range(PUTS):
                     for log in LOGS:
                         replica.put(partial(write, log=log, first=number * STEP), 1)

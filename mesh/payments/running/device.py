@@ -118,7 +118,6 @@ class Device(Host):
             runtime=surroundings,
         )
         self.own_logs = own_logs  # Shared with the views.
-        self.on_notice = self.notify
         self.trust, self.cards, self.venue = self.views.trust, self.views.cards, self.views.venue
         self.devices, self.bundle_keys = self.views.devices, self.views.bundle_keys
         self.faults = Faults()
@@ -168,7 +167,7 @@ class Device(Host):
         await self._flush_fork_writes()
         if not self.history.recovered.money_entries:
             with explain_own_damage(self.identity.directory / OWN_FILE):
-                return await self._read_own(lambda own: work(lambda log_id: own))
+                return await self.read_own(lambda own: work(lambda log_id: own))
         async with self._own_limiter:
             own = self._own_reader
             return await self.replica.read(lambda replica: work(lambda log_id: own if log_id in own_logs else replica))

@@ -8,6 +8,7 @@ A :class:`Host` passes events to the sans-I/O node, executes the resulting effec
 from __future__ import annotations
 
 import hashlib
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 from functools import partial
@@ -48,7 +49,7 @@ _Result = TypeVar("_Result")
 _Host = TypeVar("_Host", bound="Host")
 
 
-class Host:
+class Host(ABC):
     """A running node; create it with :func:`open_host`.
 
     Call its methods in the trio thread, except for :meth:`pen`. A `StorageError` from a write is fatal: the store
@@ -74,21 +75,14 @@ class Host:
         self.precedence = TapPriority()
         """Pauses background work while a user is waiting."""
         self.replica = replica
-        self.replica.take_changed_heights = self._take_changed_heights
-        self.replica.on_durable = self._on_replica_durable
-        self.replica.yield_to_tap = self.precedence.yield_to_tap
         self._changed_logs: set[bytes] = set()
         """Logs with writes queued in the replica since it last asked for their heights."""
-        self.verifier = Verifier(
-            replica, self._log_key, lambda log_id, seq: self.post(events.SignatureFailed(log_id, seq)), runtime
-        )
-        self.verifier.yield_to_tap = self.precedence.yield_to_tap
+        self.verifier = Verifier(replica, self.log_key, self._on_bad_signature, self.precedence.yield_to_tap, runtime)
         self._coverage = Coverage(application)
         self.checkpoints = Checkpointer(
             checkpoint, application, self._coverage, self.node.frontier, self.precedence, runtime
         )
         self.links: Links | None = None
-        self.on_notice: Callable[[notices.HostNotice], None] = lambda notice: None
         self.alerts = Alerts()
         """Sources of warnings for the operator."""
         self.alerts.add_source(self.checkpoints.alerts)
@@ -119,6 +113,10 @@ class Host:
     def is_revoked(self) -> bool:
         """True once this device has seen its own root-signed revocation."""
         return self.certificate.serial in self.node.revocations
+
+    @abstractmethod
+    def notify(self, notice: notices.HostNotice) -> None:
+        """Pass a notice to the application."""
 
     async def apply_revocation(self, body: bytes) -> RevocationStatement:
         """Verify, apply and durably store a revocation that arrived outside a log. Repeating it changes nothing.
@@ -175,9 +173,9 @@ class Host:
         finally:
             self.tell_of_own()
 
-    async def read_own(self, work: Callable[[BatchStore], list[tuple[bytes, bytes]]]) -> list[tuple[bytes, bytes]]:
-        """Run a key-value query, such as `BatchStore.intents`, on own.db in a thread."""
-        return await self._read_own(work)
+    async def read_own(self, work: Callable[[BatchStore], _Result]) -> _Result:
+        """Run a query, such as `BatchStore.intents`, on own.db in a thread."""
+        return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)
 
     async def read_store(self, log_id: bytes, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
         """Run `work` in a thread on a read-only connection to the store that has the log, and return its result.
@@ -187,12 +185,9 @@ class Host:
         if log_id in self.own_logs:
             await self._flush_fork_writes()
             with explain_own_damage(self.identity.directory / OWN_FILE):
-                return await self._read_own(work)
+                return await self.read_own(work)
         with explain_replica_damage(self.identity.directory / REPLICA_FILE):
             return await self.replica.read(work, hurry=hurry)
-
-    async def _read_own(self, work: Callable[[BatchStore], _Result]) -> _Result:
-        return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)
 
     async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]:
         """Return the encoded entries of consecutive segments of a log."""
@@ -225,7 +220,7 @@ class Host:
             return False
         self._reported_in_sync.discard(link)
         peer, _ = self._connected_peers.pop(link)
-        self.on_notice(notices.PeerDisconnected(peer, str(reason), reason.describe()))
+        self.notify(notices.PeerDisconnected(peer, str(reason), reason.describe()))
         return True
 
     @property
@@ -256,11 +251,11 @@ class Host:
             case events.Revoked(statement):
                 self._on_revoked(statement)
             case events.PeerPlan(_, log_id, entries, size):
-                self.on_notice(notices.DownloadPlanned(log_id, entries, size))
+                self.notify(notices.DownloadPlanned(log_id, entries, size))
             case events.PeerReady() | events.InSync():
                 self._on_link_progress(effect)
             case events.Note():
-                self.on_notice(notices.OperatorNote(self._describe(effect)))
+                self.notify(notices.OperatorNote(self._describe(effect)))
             case events.LogReleased() | events.ClockReceived():
                 pass
 
@@ -271,14 +266,14 @@ class Host:
         match effect:
             case events.PeerReady(link, peer):
                 self._connected_peers[link] = (peer, trio.current_time())
-                self.on_notice(notices.PeerConnected(peer))
+                self.notify(notices.PeerConnected(peer))
                 if self.links is not None:
                     self.links.on_ready(link)
             case events.InSync(link):
                 peer, since = self._connected_peers[link]
                 if link not in self._reported_in_sync:
                     self._reported_in_sync.add(link)
-                    self.on_notice(notices.PeerInSync(peer, trio.current_time() - since))
+                    self.notify(notices.PeerInSync(peer, trio.current_time() - since))
                 if self.links is not None:
                     self.links.on_in_sync(link)
 
@@ -316,21 +311,24 @@ class Host:
         changed, self._changed_logs = self._changed_logs, set()
         return heights(self.node.frontier, changed)
 
-    def _on_replica_durable(self, durable: dict[bytes, int]) -> None:
+    def _on_stored(self, durable: dict[bytes, int]) -> None:
         self.post(events.Stored(tuple(durable.items())))
+
+    def _on_bad_signature(self, log_id: bytes, seq: int) -> None:
+        self.post(events.SignatureFailed(log_id, seq))
 
     def _on_untrusted(self, log_id: bytes, from_seq: int) -> None:
         log = self.node.frontier.logs.get(log_id)
         if log is not None:
             with self.application.changing:
                 self.application.contest(log_id, log.genesis, from_seq)
-        self.on_notice(notices.ForkDetected(log_id, from_seq))
+        self.notify(notices.ForkDetected(log_id, from_seq))
 
     def _on_revoked(self, statement: RevocationStatement) -> None:
         with self.application.changing:
             self.application.revoke(statement)
         self._spawn(self._store_revocation, statement)
-        self.on_notice(notices.RevocationReceived(statement))
+        self.notify(notices.RevocationReceived(statement))
 
     async def _store_revocation(self, statement: RevocationStatement) -> None:
         digest = hashlib.sha256(statement.body).digest()
@@ -359,7 +357,7 @@ class Host:
                 await self.write_own(self._fork_writes[0])
                 del self._fork_writes[0]
 
-    def _log_key(self, log_id: bytes) -> bytes:
+    def log_key(self, log_id: bytes) -> bytes:
         return self.node.frontier.logs[log_id].genesis.certificate.log_key
 
     # -- Running ---------------------------------------------------------------------------------------------------
@@ -381,7 +379,7 @@ class Host:
     async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:
         """Start the background tasks and apply the effects that :meth:`load` returned."""
         self._nursery = nursery
-        nursery.start_soon(self.replica.run)
+        nursery.start_soon(self.replica.run, self._take_changed_heights, self._on_stored, self.precedence.yield_to_tap)
         nursery.start_soon(self.verifier.run)
         nursery.start_soon(self._run_timer)
         nursery.start_soon(self.checkpoints.run, self.make_durable)

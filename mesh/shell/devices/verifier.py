@@ -16,7 +16,7 @@ import trio
 
 from mesh.core.chain import first_bad_signature, validate_batch
 from mesh.shell.storage.replica import Replica
-from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
+from mesh.shell.system.runtime import Runtime
 
 _BULK_ENTRIES: Final = 64
 _QUIET_S: Final = 0.2
@@ -39,16 +39,16 @@ class Verifier:
         replica: Replica,
         log_key: Callable[[bytes], bytes],
         on_bad_signature: Callable[[bytes, int], None],
-        surroundings: Runtime = SYSTEM_RUNTIME,
+        yield_to_tap: Callable[[], Awaitable[None]],
+        runtime: Runtime,
     ) -> None:
-        self.yield_to_tap: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         self.pending = 0
         self.verified = 0
         self._replica = replica
         self._log_key = log_key
-        self._on_bad_signature = on_bad_signature
-        self._in_thread = surroundings.in_thread
-        self._limiter = trio.CapacityLimiter(surroundings.cores)
+        self._on_bad_signature, self._yield_to_tap = on_bad_signature, yield_to_tap
+        self._in_thread = runtime.in_thread
+        self._limiter = trio.CapacityLimiter(runtime.cores)
         self._wake = trio.Event()
         self._bulk_at = -math.inf
         self._cursor = 0
@@ -87,7 +87,7 @@ class Verifier:
             key = self._log_key(log_id)
             bad_seq = None
             for start in range(0, len(entries), _SLICE_ENTRIES):
-                await self.yield_to_tap()
+                await self._yield_to_tap()
                 check = partial(find_bad_signature, log_id, entries[start : start + _SLICE_ENTRIES], key)
                 bad_seq = await self._in_thread(check, limiter=self._limiter)
                 if bad_seq is not None:

@@ -136,7 +136,7 @@ class Link:
         try:
             while True:
                 size = self._monitor.write_bytes()
-                data, _ = self.outbox.take(size, partial(_log_key, device))
+                data, _ = self.outbox.take(size, device.log_key)
                 if data:
                     # Each write ends a TLS record, and the peer can read only whole records.
                     for start in range(0, len(data), 2 * size):
@@ -157,14 +157,10 @@ class Link:
 
     async def _read_log(self, device: Host, job: LogTransfer) -> None:
         log_id = job.effect.log_id
-        read = partial(job.read, log_key=_log_key(device, log_id), pieces_max=CHUNKS_PER_READ)
+        read = partial(job.read, log_key=device.log_key(log_id), pieces_max=CHUNKS_PER_READ)
         located = await device.read_store(log_id, read)
         if located is not None:
             device.post(located)
-
-
-def _log_key(device: Host, log_id: bytes) -> bytes:
-    return device.node.frontier.logs[log_id].genesis.certificate.log_key
 
 
 def _reason_for(error: trio.BrokenResourceError | trio.ClosedResourceError) -> CloseReason:

@@ -35,11 +35,7 @@ Heights: TypeAlias = "dict[bytes, int]"
 
 
 class Replica:
-    """Owner of both connections to replica.db. Writes make progress only while :meth:`run` is running.
-
-    Before writing, it calls `take_changed_heights` for the heights that the queued writes will reach. Once those
-    writes are synced, it passes the same heights to `on_durable`.
-    """
+    """Owner of both connections to replica.db. Writes make progress only while :meth:`run` is running."""
 
     def __init__(
         self, writer: BatchStore, reader: BatchStore, in_thread: ThreadRunner = SYSTEM_RUNTIME.in_thread
@@ -47,9 +43,6 @@ class Replica:
         self._writer = writer
         self._reader = reader
         self._in_thread = in_thread
-        self.take_changed_heights: Callable[[], Heights] = dict
-        self.on_durable: Callable[[Heights], None] = lambda heights: None
-        self.yield_to_tap: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         self._read_limiter = trio.CapacityLimiter(1)
         self._queue: list[tuple[Callable[[BatchStore], None], int]] = []
         self._queued_bytes = 0
@@ -117,24 +110,33 @@ class Replica:
         await self.flushed(hurry=hurry)
         return await self._in_thread(partial(work, self._reader), limiter=self._read_limiter)
 
-    async def run(self) -> None:
-        """Write until cancelled. A failed commit raises `StorageError`, which ends the process."""
+    async def run(
+        self,
+        take_changed_heights: Callable[[], Heights],
+        on_durable: Callable[[Heights], None],
+        yield_to_tap: Callable[[], Awaitable[None]],
+    ) -> None:
+        """Write until cancelled. A failed commit raises `StorageError`, which ends the process.
+
+        `take_changed_heights` gives the heights that the queued writes will reach. `on_durable` gets them once synced.
+        """
         if not self._queue:
             # Report the logs loaded at startup. If writes are queued already, the first commit covers them.
-            self._unsynced = self.take_changed_heights()
+            self._unsynced = take_changed_heights()
         while True:
             with trio.move_on_at(self._sync_due()):
                 await self._wake.wait()
             if trio.current_time() >= self._sync_due():
-                await self._sync()
+                await yield_to_tap()
+                await self._sync(on_durable)
             if not self._wake.is_set():
                 continue
             self._wake = trio.Event()
             await self._coalesce()
             # Later writes wait for the next round, or a bulk sync would be split into many tiny transactions.
-            target, changed = self._enqueued, self.take_changed_heights()
+            target, changed = self._enqueued, take_changed_heights()
             while self._committed < target:
-                await self.yield_to_tap()
+                await yield_to_tap()
                 batch, size = self._take_batch()
                 # Not cancellable half way: a batch is committed, or the process is ending anyway.
                 await self._in_thread(partial(self._write, batch))
@@ -165,13 +167,12 @@ class Replica:
         is_needed = bool(self._unsynced) or self._synced < self._sync_wanted <= self._committed
         return self._synced_at + REPLICA_SYNC_S if is_needed else math.inf
 
-    async def _sync(self) -> None:
-        await self.yield_to_tap()
+    async def _sync(self, on_durable: Callable[[Heights], None]) -> None:
         heights, self._unsynced = self._unsynced, {}
         await self._in_thread(self._sync_writer)
         self._synced_at = trio.current_time()
         self._synced = self._committed
-        self.on_durable(heights)
+        on_durable(heights)
         async with self._changed:
             self._changed.notify_all()
 

@@ -15,6 +15,7 @@ from mesh.node import Authority, Entry, ExchangeResult, Fork, Revocation, folder
 from mesh.node.folder_files import FolderFiles
 from mesh.node.grants import MEMBERSHIP, sign_grants
 from mesh.node.member import host_of
+from mesh.replication.events import Stored
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import HOST, forge
 
@@ -72,8 +73,14 @@ async def test_first_trip_is_encrypted_and_relayed_and_an_unchanged_folder_is_no
 
 async def test_imported_entries_are_synced_to_disk_on_return(start, stick):
     async with start("alice") as a, start("bob") as b:
-        durable = {}
-        host_of(b).replica.on_durable = durable.update
+        durable, post = {}, host_of(b).post
+
+        def record(event):
+            if isinstance(event, Stored):
+                durable.update(event.heights)
+            post(event)
+
+        host_of(b).post = record
         for _ in range(2):
             entry = await a.append(KIND, b"")
             await carry(stick, a, b)

@@ -34,10 +34,11 @@ class Traffic:
     def __init__(self, store):
         self.store, self.replica = store, Replica(store, store, run_inline)
         self.queued_at, self.durable_at, self.written = [], [], 0
-        self.replica.take_changed_heights = lambda: {LOG: len(self.queued_at)} if self.queued_at else {}
-        self.replica.on_durable = self._on_durable
 
-    def _on_durable(self, heights):
+    def changed_heights(self):
+        return {LOG: len(self.queued_at)} if self.queued_at else {}
+
+    def on_durable(self, heights):
         assert heights[LOG] <= self.written
         self.durable_at += [trio.current_time()] * (heights[LOG] - len(self.durable_at))
 
@@ -59,7 +60,7 @@ async def busy_replica(tmp_path):
     """Run a replica that has used up its prompt commits."""
     traffic = Traffic(TimedStore(tmp_path / "replica.db"))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(traffic.replica.run)
+        nursery.start_soon(traffic.replica.run, traffic.changed_heights, traffic.on_durable, trio.lowlevel.checkpoint)
         await traffic.run_for(5)
         yield traffic
         nursery.cancel_scope.cancel()
