@@ -22,8 +22,8 @@ a. Close the links to newly revoked peers. This comes first, so that no later st
 b. Push accepted batches. That records which peers have them, so that (e) queues announcements only for the others.
 c. Advance :mod:`.waits`. Peers that asked for a held-back log were refused, so (e) must announce it on its release.
 d. Request missing entries. Every link that this event closes is gone by now, so its requests move to other peers.
-e. Announce new heads.
-f. Advance anti-entropy, the fallback. Its digests queue behind the requests and announcements, which fill gaps sooner.
+e. Announce new heads, once (b) and (c) have settled which peers need which.
+f. Advance anti-entropy. It is only the fallback, so its frames queue behind the requests and announcements.
 """
 
 from __future__ import annotations
