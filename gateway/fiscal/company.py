@@ -5,7 +5,6 @@ Every field is checked against the fiscal API's constraints, and all problems ar
 
 from __future__ import annotations
 
-import difflib
 import re
 import tomllib
 from collections import Counter
@@ -20,7 +19,7 @@ from gateway.fiscal.formats import JsonObject
 from gateway.fiscal.settings import Settings
 from gateway.fiscal_schema import first_violation
 from mesh.core.device_name import check_device_name, plain_name
-from mesh.core.text import decode_text
+from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
 from mesh.payments.formats.siret import parse_siren, parse_siret
 
@@ -105,9 +104,7 @@ class _Table:
     def allow(self, keys: Collection[str]) -> None:
         for key in self.values:
             if key not in keys:
-                close = difflib.get_close_matches(key, keys, n=1)
-                hint = f"did you mean {close[0]}?" if close else f"choose from {', '.join(keys)}"
-                self.report(f"unknown key {key!r}: {hint}")
+                self.report(f"unknown key {key!r}: {suggest_name(key, keys, 'valid keys')}")
 
     def table(self, key: str, example: str) -> _Table:
         values, name = self.values.get(key), f"{self.name} {key}"

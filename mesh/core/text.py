@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import codecs
+import difflib
 import re
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 LINE_CHARS: Final = 100
@@ -99,3 +100,9 @@ def format_list(items: Sequence[str], shown_max: int) -> str:
     """Join the first `shown_max` items, and count the others, as in "Bar A, Bar B and 3 more"."""
     more = len(items) - shown_max
     return ", ".join(items[:shown_max]) + (f" and {more} more" if more > 0 else "")
+
+
+def suggest_name(name: str, known: Collection[str], heading: str) -> str:
+    """Suggest the closest known name, or list them all under `heading` if none is close."""
+    close = difflib.get_close_matches(name, known, n=1)
+    return f"did you mean {close[0]!r}?" if close else f"{heading}: {', '.join(known)}"

@@ -25,7 +25,6 @@ from. docs/SIMULATOR.md describes every key, fault, action and adversary.
 
 from __future__ import annotations
 
-import difflib
 import random
 import tomllib
 from collections.abc import Mapping
@@ -35,7 +34,7 @@ from pathlib import Path
 from types import UnionType
 from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hints
 
-from mesh.core.text import decode_text
+from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
 from mesh.replication.overlay import LINKS_WANTED
 
@@ -428,9 +427,7 @@ def _check_values(scenario: Scenario) -> None:
 def _check_kinds(label: str, counts: Mapping[str, int], known: list[str]) -> None:
     for name, count in counts.items():
         if name not in known:
-            close = difflib.get_close_matches(name, known, n=1)
-            suggestion = f"did you mean {close[0]!r}?" if close else f"there are: {', '.join(sorted(known))}"
-            raise BadScenario(f"there is no {label} {name!r}; {suggestion}")
+            raise BadScenario(f"there is no {label} {name!r}; {suggest_name(name, sorted(known), 'there are')}")
         if type(count) is not int or not 0 <= count <= 10_000:
             raise BadScenario(f"{label} {name!r} must be a whole number from 0 to 10000, not {count!r}")
 
@@ -443,9 +440,7 @@ def _parse_table(kind: type[_T], table: Mapping[str, object], path: str) -> _T:
     values: dict[str, Any] = {}
     for key, value in table.items():
         if key not in known:
-            close = difflib.get_close_matches(key, known, n=1)
-            suggestion = f"did you mean {close[0]!r}?" if close else f"there are: {', '.join(known)}"
-            raise BadScenario(f"{path}{key} is not known; {suggestion}")
+            raise BadScenario(f"{path}{key} is not known; {suggest_name(key, known, 'there are')}")
         values[key] = _parse_value(hints[key], value, f"{path}{key}")
     for name, spec in known.items():
         if name not in values and spec.default is MISSING and spec.default_factory is MISSING:

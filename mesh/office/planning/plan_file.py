@@ -5,14 +5,13 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
-from mesh.core.text import decode_text
+from mesh.core.text import decode_text, suggest_name
 from mesh.limits import PLAN_SAMPLES_MAX, PLAN_SEED_MAX
 from mesh.office.planning.draft import SAMPLES, SEED, CloneAssumptions, PlanDraft, parse_outage, parse_velocity
 from mesh.office.planning.plan import (
@@ -81,6 +80,7 @@ revoked = "1h"                     # time until all readers know that a stolen d
 """
 
 _TABLE: Final = re.compile(r"\s*\[\[?\s*([A-Za-z_]+)\s*\]\]?\s*(?:#.*)?")
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,25 +131,17 @@ class _Table:
     def __post_init__(self) -> None:
         for key in self.values:
             if key not in self.keys:
-                close = difflib.get_close_matches(key, self.keys, n=1)
-                hint = f"did you mean {close[0]!r}?" if close else f"valid keys: {', '.join(self.keys)}"
                 where = f" of a {self.name}" if self.name else ""
-                raise self.error(key, f"{key!r} is not a key{where} ({hint})")
+                raise self.error(key, f"{key!r} is not a key{where} ({suggest_name(key, self.keys, 'valid keys')})")
 
     def error(self, key: str, message: str) -> BadPlan:
         return BadPlan(message, table=self.name, index=self.index, key=key)
 
     def text(self, key: str, default: str | None = None) -> str:
-        value = self._value(key, default)
-        if not isinstance(value, str):
-            raise self.error(key, f"{key} must be a quoted string, not {value!r}")
-        return value
+        return self._typed(key, str, default, "a quoted string")
 
     def number(self, key: str, default: int | None = None) -> int:
-        value = self._value(key, default)
-        if type(value) is not int:
-            raise self.error(key, f"{key} must be a whole number, not {value!r}: write it like {key} = 12")
-        return value
+        return self._typed(key, int, default, "a whole number", f": write it like {key} = 12")
 
     def rate(self, key: str, default: float) -> float:
         value = self._value(key, default)
@@ -165,10 +157,7 @@ class _Table:
         raise self.error(key, f"{key} must be an amount, not {value!r}: write it like {key} = 12.50")
 
     def boolean(self, key: str) -> bool:
-        value = self._value(key, False)
-        if not isinstance(value, bool):
-            raise self.error(key, f"{key} must be true or false, not {value!r}")
-        return value
+        return self._typed(key, bool, False, "true or false")
 
     def zones(self, key: str) -> tuple[str, ...]:
         value = self._value(key, None)
@@ -177,19 +166,23 @@ class _Table:
         return tuple(value)
 
     def duration(self, key: str, default: str | None = None) -> float:
+        return self.parse(key, parse_length, default)
+
+    def outage(self, key: str) -> OutagePattern | None:
+        return self.parse(key, parse_outage) if key in self.values else None
+
+    def parse(self, key: str, parser: Callable[[str], _T], default: str | None = None) -> _T:
         text = self.text(key, default)
         try:
-            return parse_length(text)
+            return parser(text)
         except BadPlan as error:
             raise self.error(key, f"{key}: {error}") from error
 
-    def outage(self, key: str) -> OutagePattern | None:
-        if key not in self.values:
-            return None
-        try:
-            return parse_outage(self.text(key))
-        except BadPlan as error:
-            raise self.error(key, f"{key}: {error}") from error
+    def _typed(self, key: str, kind: type[_T], default: _T | None, expected: str, advice: str = "") -> _T:
+        value = self._value(key, default)
+        if type(value) is not kind:
+            raise self.error(key, f"{key} must be {expected}, not {value!r}{advice}")
+        return value
 
     def _value(self, key: str, default: object) -> object:
         value = self.values.get(key, default)
@@ -238,10 +231,7 @@ def _limits(table: _Table) -> ConfiguredLimits:
     taps = table.number("taps") if "taps" in table.values else None
     if "velocity" not in table.values:
         return ConfiguredLimits(offline_taps_max=taps)
-    try:
-        velocity_taps, window_s = parse_velocity(table.text("velocity"))
-    except BadPlan as error:
-        raise table.error("velocity", f"velocity: {error}") from error
+    velocity_taps, window_s = table.parse("velocity", parse_velocity)
     return ConfiguredLimits(offline_taps_max=taps, velocity_taps_max=velocity_taps, velocity_window_s=window_s)
 
 

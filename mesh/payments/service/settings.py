@@ -14,7 +14,6 @@ cannot silently leave a reader in the wrong zone.
 
 from __future__ import annotations
 
-import difflib
 import json
 import os
 import re
@@ -26,7 +25,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from mesh.core.text import decode_text
+from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file
@@ -198,9 +197,7 @@ def read_settings_file(path: Path) -> dict[str, SettingValue]:
 def _problems(key: str, value: object) -> list[str]:
     spec = _BY_KEY.get(key)
     if spec is None:
-        similar = difflib.get_close_matches(key, _BY_KEY, n=1)
-        hint = f"did you mean {similar[0]!r}?" if similar else f"valid settings: {', '.join(_BY_KEY)}"
-        return [f"unknown setting {key!r} ({hint})"]
+        return [f"unknown setting {key!r} ({suggest_name(key, _BY_KEY, 'valid settings')})"]
     if not _has_type(spec.value_type, value):
         return [f"{key!r} must be {spec.value_type.value}"]
     return []
