@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import random
-import tempfile
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
-from dataclasses import dataclass, field, replace
-from enum import IntEnum
-from pathlib import Path
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
-from mesh.testing.virtual.signatures import cheap_signatures
+from tests.simulators.people import runner
 from tests.simulators.people.closing import close_evening
 from tests.simulators.people.counter import NO_MISHAP, Mishap
 from tests.simulators.people.evening import Evening, Step
 from tests.simulators.people.manager import Remedy
+from tests.simulators.people.runner import Outcome, noting_story, open_devices
 from tests.simulators.people.station import Tear
-from tests.simulators.people.truth import Violation
 from tests.simulators.people.venue import Layout, Venue
 
 EPISODES: Final = (2, 8)
@@ -80,30 +77,6 @@ class History:
     """What staff try first at the end of the evening. None if the guests claim nothing."""
 
 
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    story: list[str]
-    violations: list[Violation]
-    counts: dict[str, int] = field(default_factory=dict)
-
-    @property
-    def broken(self) -> set[IntEnum]:
-        return {violation.assertion for violation in self.violations}
-
-    def __str__(self) -> str:
-        return "\n".join([*(f"  {line}" for line in self.story), *map(str, self.violations)])
-
-
-@contextmanager
-def noting_story(story: list[str]) -> Iterator[None]:
-    """Add the story so far to any exception, as a note."""
-    try:
-        yield
-    except Exception as error:
-        error.add_note(str(Outcome(story, [])))
-        raise
-
-
 def draw_history(seed: int) -> History:
     rng = random.Random(f"people {seed}")
     tills, bars = rng.choice(((1, 1), (2, 0), (2, 0), (2, 1)))
@@ -132,11 +105,7 @@ def draw_steps(rng: random.Random, episode: str, guest: int, mishaps: float, rea
 
 def run_history(history: History) -> Outcome:
     """Play a history. An exception carries the story so far as a note."""
-    with (
-        cheap_signatures(),
-        tempfile.TemporaryDirectory() as directory,
-        closing(Venue(history.layout, history.seed, Path(directory))) as venue,
-    ):
+    with open_devices(Venue, history.layout, history.seed) as (venue, _):
         evening = Evening(venue, history.seed)
         evening.story.append(f"Seed {history.seed}; {history.layout}")
         with noting_story(evening.story):
@@ -145,14 +114,8 @@ def run_history(history: History) -> Outcome:
             return Outcome(evening.story, list(close_evening(evening, history.remedy)))
 
 
-def shrink(history: History, assertion: IntEnum, run: Callable[[History], Outcome] = run_history) -> History:
-    """Remove steps and mishaps for as long as the history still violates the assertion."""
-    while True:
-        before = history
-        for index in reversed(range(len(history.steps))):
-            head, step, tail = history.steps[:index], history.steps[index], history.steps[index + 1 :]
-            simpler = [(), (replace(step, mishap=NO_MISHAP),)] if step.mishap != NO_MISHAP else [()]
-            candidates = (replace(history, steps=(*head, *middle, *tail)) for middle in simpler)
-            history = next((one for one in candidates if assertion in run(one).broken), history)
-        if history == before:
-            return history
+def _without_mishap(step: Step) -> list[Step]:
+    return [] if step.mishap == NO_MISHAP else [replace(step, mishap=NO_MISHAP)]
+
+
+shrink = partial(runner.shrink, run=run_history, simplify_step=_without_mishap)

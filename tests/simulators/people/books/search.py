@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import random
-import tempfile
-from contextlib import closing
 from functools import partial
-from pathlib import Path
 from typing import Final
 
-from mesh.testing.virtual.signatures import cheap_signatures
 from tests.simulators.people import search
 from tests.simulators.people.books.closing import Closing
 from tests.simulators.people.books.festival import Festival
 from tests.simulators.people.evening import Step
-from tests.simulators.people.search import History, Outcome, draw_steps, noting_story
+from tests.simulators.people.runner import Outcome, noting_story, open_devices
+from tests.simulators.people.search import History, draw_steps
 from tests.simulators.people.venue import TILL_CAP, Layout, Venue
 
 EPISODES: Final = (
@@ -53,16 +50,12 @@ def draw_history(seed: int) -> History:
 
 def run_history(history: History) -> Outcome:
     """Play a history. An exception carries the story so far as a note."""
-    with (
-        cheap_signatures(),
-        tempfile.TemporaryDirectory() as directory,
-        closing(Venue(history.layout, history.seed, Path(directory))) as venue,
-    ):
+    with open_devices(Venue, history.layout, history.seed) as (venue, directory):
         festival = Festival(venue, history.seed)
         with noting_story(festival.story):
             for step in history.steps:
                 festival.run(step)
-            violations = [*festival.violations, *Closing(festival, history.seed, Path(directory)).run()]
+            violations = [*festival.violations, *Closing(festival, history.seed, directory).run()]
         counts = {"affordable purchases": festival.purchases, "of those, declined": festival.declined}
         return Outcome(festival.story, violations, counts)
 

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import random
-import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import closing
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from enum import IntEnum
-from pathlib import Path
+from functools import partial
 from typing import Final
 
-from mesh.testing.virtual.signatures import cheap_signatures
+from tests.simulators.people import runner
 from tests.simulators.people.nights.event import Event, Step
 from tests.simulators.people.nights.site import Site
-from tests.simulators.people.search import Outcome, noting_story
+from tests.simulators.people.runner import Outcome, noting_story, open_devices
 
 _Themes = dict[str, tuple[str, ...]]
 
@@ -94,11 +91,7 @@ def _draw_steps(rng: random.Random, episode: str) -> Iterator[Step]:
 
 def run_history(history: History) -> Outcome:
     """Play a history up to its first violation. An exception carries the story so far as a note."""
-    with (
-        cheap_signatures(),
-        tempfile.TemporaryDirectory() as directory,
-        closing(Site(history.releases, history.has_spare, history.seed, Path(directory))) as site,
-    ):
+    with open_devices(Site, history.releases, history.has_spare, history.seed) as (site, _):
         event = Event(site)
         site.story.append(
             f"Seed {history.seed}; releases: {', '.join(history.releases)}" + "; a spare" * history.has_spare
@@ -111,16 +104,8 @@ def run_history(history: History) -> Outcome:
         return Outcome(site.story, site.violations)
 
 
-def shrink(history: History, assertion: IntEnum) -> History:
-    """Remove steps, and the spare, for as long as the history still violates the assertion."""
+def _without_spare(history: History) -> list[History]:
+    return [replace(history, has_spare=False)] if history.has_spare else []
 
-    def first_failing(candidates: Sequence[History]) -> History:
-        return next((one for one in candidates if assertion in run_history(one).broken), history)
 
-    while True:
-        before = history
-        for index in reversed(range(len(history.steps))):
-            history = first_failing([replace(history, steps=history.steps[:index] + history.steps[index + 1 :])])
-        history = first_failing([replace(history, has_spare=False)] * history.has_spare)
-        if history == before:
-            return history
+shrink = partial(runner.shrink, run=run_history, simplify_history=_without_spare)

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import random
-import tempfile
-from contextlib import closing
-from dataclasses import dataclass, replace
-from enum import IntEnum
-from pathlib import Path
+from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
-from mesh.testing.virtual.signatures import cheap_signatures
+from tests.simulators.people import runner
 from tests.simulators.people.payouts.aftermath import Aftermath, PayoutStep
-from tests.simulators.people.search import Outcome, noting_story
+from tests.simulators.people.runner import Outcome, noting_story, open_devices
 from tests.simulators.people.venue import Layout, Venue
 
 LAYOUT: Final = Layout(tills=2, bars=0, ceiling=150_00, copy_cap=150_00)
@@ -77,21 +74,12 @@ def draw_history(seed: int) -> History:
 
 def run_history(history: History) -> Outcome:
     """Play a history. An exception carries the story so far as a note."""
-    with (
-        cheap_signatures(),
-        tempfile.TemporaryDirectory() as directory,
-        closing(Venue(LAYOUT, history.seed, Path(directory))) as venue,
-    ):
-        aftermath = Aftermath(venue, history.seed, Path(directory))
+    with open_devices(Venue, LAYOUT, history.seed) as (venue, directory):
+        aftermath = Aftermath(venue, history.seed, directory)
         with noting_story(aftermath.story):
             for step in history.steps:
                 aftermath.run(step)
             return Outcome(aftermath.story, list(aftermath.finish()))
 
 
-def shrink(history: History, assertion: IntEnum) -> History:
-    """Remove the steps without which the history still violates the assertion."""
-    for index in reversed(range(len(history.steps))):
-        shorter = replace(history, steps=(*history.steps[:index], *history.steps[index + 1 :]))
-        history = shorter if assertion in run_history(shorter).broken else history
-    return history
+shrink = partial(runner.shrink, run=run_history)

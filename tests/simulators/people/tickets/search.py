@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import random
-import tempfile
-from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from mesh.testing.virtual.signatures import cheap_signatures
 from tests.simulators.people import search
 from tests.simulators.people.evening import Step
-from tests.simulators.people.search import AMOUNTS, History, Outcome, draw_steps, noting_story
+from tests.simulators.people.runner import Outcome, noting_story, open_devices
+from tests.simulators.people.search import AMOUNTS, History, draw_steps
 from tests.simulators.people.tickets.closing import TicketClosing
 from tests.simulators.people.tickets.festival import TicketFestival
 from tests.simulators.people.venue import TILL_CAP, Layout, Venue
@@ -69,12 +67,8 @@ def play(festival: TicketFestival, history: History, directory: Path) -> Outcome
 
 
 def run_history(history: History) -> Outcome:
-    with (
-        cheap_signatures(),
-        tempfile.TemporaryDirectory() as directory,
-        closing(Venue(history.layout, history.seed, Path(directory))) as venue,
-    ):
-        return play(TicketFestival(venue, history.seed), history, Path(directory))
+    with open_devices(Venue, history.layout, history.seed) as (venue, directory):
+        return play(TicketFestival(venue, history.seed), history, directory)
 
 
 shrink = partial(search.shrink, run=run_history)
