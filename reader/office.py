@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -22,6 +21,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.system.runtime import unix_ms
 from reader.card import BlankWristband, ValidWristband, read_card
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused
@@ -59,7 +59,7 @@ class WristbandDesk:
         return self._personalise
 
     def resetting(self) -> Job:
-        policy = ResetPolicy(self._holdings, self._terms.currency, time.time_ns() // 1_000_000)
+        policy = ResetPolicy(self._holdings, self._terms.currency, unix_ms())
         return lambda chip: self._reset(chip, policy)
 
     def _personalise(self, chip: ChipProfile) -> Outcome:

@@ -56,9 +56,9 @@ def is_current(stamp: Path, value: str) -> bool:
 
 
 @contextmanager
-def lock_environment(tree: Path) -> Iterator[None]:
-    """Lock the tree's environment. The kernel releases the lock if the process dies."""
-    with (tree / ".venv.busy").open("w") as file:
+def lock_file(path: Path) -> Iterator[None]:
+    """Wait for an exclusive lock on `path`. The kernel releases it if the process dies."""
+    with path.open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
 
@@ -101,7 +101,7 @@ def bring_up_to_date(tree: Path) -> None:
     """Repeat the installation steps whose stamps are stale."""
     environment = tree / ".venv"
     libraries, project = environment / "libraries.stamp", environment / "project.stamp"
-    with lock_environment(tree):
+    with lock_file(tree / ".venv.busy"):
         if not is_current(libraries, stamp := libraries_stamp(tree)):
             install_libraries(environment)
             libraries.write_text(stamp, encoding="ascii")

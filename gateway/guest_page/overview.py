@@ -47,7 +47,7 @@ class Wording:
 
     def number(self, amount_minor: int) -> str:
         """Format an amount without its sign and currency."""
-        return self.currency.format(abs(amount_minor)).removeprefix(self.currency.code).strip()
+        return self.currency.format_plain(abs(amount_minor))
 
     def freshness(self, statement: Statement, ledger: LedgerState, now_ms: int) -> str:
         time = self._time(min(ledger.newest_ms, now_ms), with_zone=True)

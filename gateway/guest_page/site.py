@@ -32,7 +32,7 @@ from mesh.office.payouts.guest_page import CODES, HOLDS
 from mesh.office.payouts.page_holds import decode_holds
 from mesh.office.payouts.payee import BadPayee, Payee, make_payee, parse_email
 from mesh.payments.formats.access_code import access_link
-from mesh.payments.service.notice_text import unix_ms
+from mesh.shell.system.runtime import unix_ms
 from mesh.web.http import Request, Response
 
 _COOKIE_NAME: Final = "tapmesh_browser"

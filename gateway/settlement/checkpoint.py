@@ -6,7 +6,6 @@ the ledger and so delays no upload. A query refreshes it if it is far behind, as
 
 from __future__ import annotations
 
-import fcntl
 import os
 import sys
 from collections.abc import Awaitable, Callable, Iterator
@@ -26,6 +25,7 @@ from mesh.payments.views.night.faults import StoredHoldings
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.lock import try_lock
 
 VIEWS_FILE: Final = "settlement-views.db"
 SERVICE_LAG_ENTRIES: Final = 4_000
@@ -65,9 +65,7 @@ def refresh_checkpoint(directory: Path, root: VenueRoot) -> None:
     if directory.stat().st_uid != os.geteuid():
         return
     with (directory / _LOCK_FILE).open("ab") as lock, closing(CheckpointFile(directory / VIEWS_FILE)) as file:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not try_lock(lock.fileno()):
             return
         with _continue_from(file, directory, root) as (holdings, _):
             unsaved = 0

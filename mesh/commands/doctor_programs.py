@@ -21,11 +21,12 @@ from mesh.commands.settings import with_settings
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.payments.doctor import ports, processes
-from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity, read_lock_owner
+from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity
 from mesh.payments.service.preflight import Port, Preflight, load_preflight
 from mesh.payments.service.settings import BY_PARAMETER, SettingValue
 from mesh.redaction import redact
 from mesh.shell.system.garbage_collector import importing_without_collection
+from mesh.shell.system.lock import read_lock_owner
 
 _NAME: Final = "program"
 _FISCAL_DIRECTORY: Final = "fiscal"

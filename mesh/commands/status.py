@@ -12,10 +12,10 @@ import click
 from mesh.commands.inspection import inspection_options, print_json, print_lines, resolve_device_directory
 from mesh.commands.output import exit_on_error
 from mesh.payments.doctor.checks import ExaminedDevice
-from mesh.payments.service.notice_text import unix_ms
 from mesh.payments.service.status import status_on_disk
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.service.status_text import StatusDocument, format_status
+from mesh.shell.system.runtime import unix_ms
 
 RESPONSE_TIMEOUT_S: Final = 10.0
 FOLLOW_INTERVAL_S: Final = 1.0

@@ -94,8 +94,8 @@ def staff_table(staff: StaffList | None) -> ListTable:
 
 def price_table(catalogue: Catalogue | None, currency: Currency) -> ListTable:
     def amount(minor: int) -> str:
-        text = currency.format(minor)  # With the code, no spreadsheet takes 1.250 for more than a thousand.
-        return text if currency.exponent > 2 else NumberCell(text.removeprefix(f"{currency.code} "))
+        # With the code, no spreadsheet takes 1.250 for more than a thousand.
+        return currency.format(minor) if currency.exponent > 2 else NumberCell(currency.format_plain(minor))
 
     products = () if catalogue is None else catalogue.products
     columns, names = list[str](PRICE_COLUMNS), {one.number: one.name for one in products}

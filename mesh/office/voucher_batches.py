@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from mesh.office.lists import VoucherBatch
 from mesh.shell.system.files import make_new_directory, write_new_file
+from mesh.shell.system.runtime import unix_ms
 
 VOUCHERS_DIRECTORY: Final = "voucher-batches"
 
@@ -39,6 +39,6 @@ def save_batch(venue: Path, batch: VoucherBatch, label: str) -> int:
     directory, batch_id = venue / VOUCHERS_DIRECTORY, max(batch_ids(venue), default=0) + 1
     if not directory.exists():
         make_new_directory(directory)
-    saved = SavedBatch(int(time.time() * 1000), label, batch.worth_minor, list(batch.numbers))
+    saved = SavedBatch(unix_ms(), label, batch.worth_minor, list(batch.numbers))
     write_new_file(directory / f"{batch_id}.json", json.dumps(saved._asdict()).encode(), private=True)
     return batch_id

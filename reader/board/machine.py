@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import pwd
 import shutil
@@ -21,7 +20,8 @@ from mesh.errors import LocalError, StorageError
 from mesh.payments.doctor.checks import NOT_READY, READY
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.shell.net.network import Endpoint
-from mesh.shell.system.files import sync_directory
+from mesh.shell.system.files import replace_file
+from mesh.shell.system.lock import try_lock
 
 SERVICE_USER: Final = "tapmesh"
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -82,17 +82,9 @@ class Machine:
         path = self.path(absolute)
         if path.exists() and self.read(absolute) == text:
             return
-        partial = path.with_name(f".{path.name}.partial")
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
-            partial.unlink(missing_ok=True)
-            partial.touch(0o600 if private else 0o644)
-            with partial.open("w", encoding="utf-8", errors="surrogateescape") as file:
-                file.write(text)
-                file.flush()
-                os.fsync(file.fileno())
-            partial.replace(path)
-            sync_directory(path.parent)
+            replace_file(path, text.encode("utf-8", "surrogateescape"), mode=0o600 if private else 0o644)
         except OSError as error:
             raise StorageError(f"{path} cannot be written: {error.strerror}. Check the disk, then try again") from error
 
@@ -244,10 +236,8 @@ class Machine:
         try:
             self.write("/run/tapmesh-board/lock", "", private=True)
             with self.path("/run/tapmesh-board/lock").open("rb") as lock:
-                try:
-                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                except BlockingIOError:
-                    raise BoardError("another 'tapmesh board' command is running. Nothing was changed") from None
+                if not try_lock(lock.fileno()):
+                    raise BoardError("another 'tapmesh board' command is running. Nothing was changed")
                 yield
         finally:
             os.umask(umask)

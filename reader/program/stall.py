@@ -11,7 +11,6 @@ Creation is atomic: the stall is built in a staging directory and then renamed i
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import re
@@ -43,8 +42,15 @@ from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from mesh.shell.system.files import read_file, rename_into_place, require_creatable, sync_directory, write_new_file
-from mesh.shell.system.lock import StoreInUse, lock_directory
+from mesh.shell.system.files import (
+    explain_write_errors,
+    read_file,
+    rename_into_place,
+    replace_file,
+    require_creatable,
+    write_new_file,
+)
+from mesh.shell.system.lock import StoreInUse, lock_directory, try_lock
 from reader.register.state import read_register_state
 
 OFFICE: Final = "office"
@@ -123,10 +129,8 @@ def _staging_directory(directory: Path) -> Iterator[Path]:
     except OSError as error:
         raise StallNotCreated(f"cannot create {directory}: {error.strerror}. Nothing was changed") from error
     try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
-            raise StallInUse(f"another program is creating {directory}; nothing was changed") from error
+        if not try_lock(descriptor):
+            raise StallInUse(f"another program is creating {directory}; nothing was changed")
         try:
             for leftover in staging.iterdir():
                 shutil.rmtree(leftover)
@@ -179,13 +183,9 @@ def updated_settings(directory: Path, settings: Mapping[str, str | bool]) -> str
 def save_settings(directory: Path, text: str) -> None:
     """Atomically replace the settings file if its text has changed."""
     path, data = directory / SETTINGS_FILE, text.encode("utf-8")
-    if data == _read_settings_file(directory):
-        return
-    temporary = path.with_name(f".{path.name}.partial")
-    temporary.unlink(missing_ok=True)
-    write_new_file(temporary, data)
-    temporary.replace(path)
-    sync_directory(directory)
+    if data != _read_settings_file(directory):
+        with explain_write_errors(path):
+            replace_file(path, data, mode=0o644)
 
 
 def _read_settings_file(directory: Path) -> bytes:

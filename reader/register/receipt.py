@@ -235,7 +235,7 @@ class CustomerReceipt:
         return self.translate(template.format(**values))
 
     def _amount(self, amount_minor: int) -> str:
-        return self.currency.format(amount_minor).removeprefix(f"{self.currency.code} ")
+        return self.currency.format_plain(amount_minor)
 
 
 def build_receipt(

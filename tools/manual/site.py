@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import shutil
 import subprocess
 import sys
@@ -10,7 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from tools.environment import LIBRARIES_LOCK, TREE, digest, is_current
+from tools.environment import LIBRARIES_LOCK, TREE, digest, is_current, lock_file
 from tools.version import SERIES
 from tools.wheels import BuildFailed
 
@@ -46,8 +45,7 @@ def build_site(tree: Path = TREE) -> Path:
     """Return the site's directory. It is built again only if a page or the configuration has changed."""
     site, stamp = tree / "build" / "manual", tree / "build" / "manual.stamp"
     site.parent.mkdir(exist_ok=True)
-    with site.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # Tests build several archives at once.
+    with lock_file(site.with_suffix(".lock")):  # Tests build several archives at once.
         if not is_current(stamp, current := _stamp(tree)) or not site.is_dir():
             stamp.unlink(missing_ok=True)
             _run_sphinx(tree, site)

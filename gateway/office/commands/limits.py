@@ -63,10 +63,7 @@ def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str,
     )
     suggestion = suggest(profile)
     limits = suggestion.limits.with_cap(suggestion.per_tap_cap_minor)
-    cap, ceiling = (
-        currency.format(amount).removeprefix(f"{currency.code} ")
-        for amount in (suggestion.per_tap_cap_minor, limits.ceiling_minor)
-    )
+    cap, ceiling = (currency.format_plain(amount) for amount in (suggestion.per_tap_cap_minor, limits.ceiling_minor))
     spend = currency.format(profile.spend_minor)
     echo(f"Suggested limits for guests who spend {spend} a day, and outages of up to {options['offline']}:")
     directory = "./event" if venue is None else venue

@@ -23,12 +23,12 @@ from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night, archived_figures
-from mesh.payments.service.notice_text import unix_ms
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState, NightReport, Severity
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.system.runtime import unix_ms
 
 _ARCHIVES: Final = "archives"
 _DECISIONS: Final = {

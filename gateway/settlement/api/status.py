@@ -15,13 +15,13 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report import ledger_counts
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.payments.running.quota_alerts import quota_alerts
-from mesh.payments.service.notice_text import unix_ms
 from mesh.payments.service.status import status_without_mesh
 from mesh.payments.service.status_socket import StatusSocketError
 from mesh.payments.service.status_socket import serve_status as serve_status_socket
 from mesh.shell.identity.keys import Identity
 from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
+from mesh.shell.system.runtime import unix_ms
 from mesh.shell.system.standard_output import output_alerts
 
 

@@ -5,7 +5,6 @@ The seed fixes who buys what, where and when. Keys are new each time, because th
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from contextlib import closing
 from random import Random
@@ -39,7 +38,7 @@ from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.rules import RULES_LATEST, encode_rules
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
-from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
 from reader.chips.image import blank_image, save_image
 
 SEED: Final = 1
@@ -98,7 +97,7 @@ class _Festival:
 
     def play(self, report: Callable[[str], None]) -> Manifest:
         sales = self._size.sales
-        opening_ms = time.time_ns() // 1_000_000 - _opening_time_ms(sales)
+        opening_ms = unix_ms() - _opening_time_ms(sales)
         double_spends = self._rng.sample(range(sales), SAMPLE_COUNTS[Sample.DOUBLE_SPENT])
         sample_numbers = {sale: number for number, sale in enumerate(double_spends)}
         for sale in range(sales):

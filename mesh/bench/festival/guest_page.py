@@ -27,10 +27,10 @@ from mesh.demo.event import LOOPBACK
 from mesh.office.manager import open_manager
 from mesh.office.state import OfficeState
 from mesh.payments.formats.access_code import access_code
-from mesh.payments.service.notice_text import unix_ms
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.files import write_new_file
+from mesh.shell.system.runtime import unix_ms
 
 REQUESTS_PER_S: Final = 100
 _CLAIM_EVERY: Final = 10

@@ -178,7 +178,7 @@ def _quantile_cells(quantiles: Quantiles, format_value: Callable[[float], str] =
 
 
 def format_amount(currency: Currency, amount_minor: float) -> str:
-    return currency.format(round(amount_minor)).removeprefix(f"{currency.code} ")
+    return currency.format_plain(round(amount_minor))
 
 
 def _typical(quantiles: Quantiles) -> str:

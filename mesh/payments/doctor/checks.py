@@ -6,8 +6,6 @@ the device is running. Other packages add checks through the entry point group `
 
 from __future__ import annotations
 
-import fcntl
-import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -28,6 +26,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import ChipKeyring
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.shell.identity.keys import Identity, load_identity
+from mesh.shell.system.lock import read_lock_owner
 from mesh.shell.system.output import Json
 
 _STATUS_S_MAX: Final = 3.0
@@ -147,22 +146,6 @@ def program_status(device: ExaminedDevice) -> dict[str, Any]:
     with suppress(TapmeshError), connect_status(device.directory, _STATUS_S_MAX) as program:
         return program.request()
     return {}
-
-
-def read_lock_owner(directory: Path) -> str | None:
-    """Return the id of the process that has locked the directory, if any."""
-    try:
-        descriptor = os.open(directory / "lock", os.O_RDONLY | os.O_CLOEXEC)
-    except OSError:
-        return None
-    try:
-        # Released immediately, because a program that starts meanwhile would find its device in use.
-        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
-    finally:
-        os.close(descriptor)
-    return None
 
 
 def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:

@@ -60,10 +60,12 @@ class Currency:
         >>> Currency("EUR", 2).format(-650)
         'EUR -6.50'
         """
+        return f"{self.code} {self.format_plain(amount_minor)}"
+
+    def format_plain(self, amount_minor: int) -> str:
+        """Format an amount of minor units without the currency code."""
         sign, digits = "-" if amount_minor < 0 else "", str(abs(amount_minor)).rjust(self.exponent + 1, "0")
-        if self.exponent == 0:
-            return f"{self.code} {sign}{digits}"
-        return f"{self.code} {sign}{digits[: -self.exponent]}.{digits[-self.exponent :]}"
+        return f"{sign}{digits[: -self.exponent]}.{digits[-self.exponent :]}" if self.exponent else sign + digits
 
     def parse(self, text: str, *, maximum_minor: int = AMOUNT_MINOR_MAX) -> int:
         """Parse a typed amount into minor units, or raise :class:`BadAmount`.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.metadata import entry_points
@@ -18,7 +17,7 @@ from mesh.payments.views.night.faults import LocalState, StoredHoldings
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
 
 _STATUS_TIMEOUT_S: Final = 5.0
 
@@ -55,7 +54,7 @@ def read_night(directory: Path, night: NightChoice | None = None, *, closing: bo
 @contextmanager
 def open_night(directory: Path) -> Iterator[tuple[StoredHoldings, NightReporter]]:
     """Keep a device's logs open, for reports on any of their nights."""
-    now_ms, live = time.time_ns() // 1_000_000, live_status(directory)
+    now_ms, live = unix_ms(), live_status(directory)
     with open_holdings(directory) as holdings:
         # A running program measures the space that it may use itself.
         disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))

@@ -13,7 +13,6 @@ from mesh.errors import TapmeshError
 from mesh.payments.archive.archive import CheckedArchive, Progress, write_archive
 from mesh.payments.service.night import live_status
 from mesh.payments.service.night_end import end_night
-from mesh.payments.service.notice_text import unix_ms
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
@@ -21,6 +20,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import NightFigures, NightReport
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.files import replace_advisory_file
+from mesh.shell.system.runtime import unix_ms
 
 ARCHIVED_FILE: Final = "archived-nights.json"
 

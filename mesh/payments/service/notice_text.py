@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import Final
 
@@ -16,14 +15,10 @@ from mesh.payments.views.wristbands.evidence import SignedTap, verify_proof
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk, assess_at_reader
 from mesh.shell.system.output import Json, Output
+from mesh.shell.system.runtime import unix_ms
 
 DOWNLOAD_SHOWN_ENTRIES_MIN: Final = 500
 """Smaller downloads appear only in JSON output."""
-
-
-def unix_ms() -> int:
-    """Return the wall-clock time, for display only."""
-    return time.time_ns() // 1_000_000
 
 
 def emit_notice(notice: notices.DeviceNotice, device: Device, output: Output) -> None:

@@ -10,7 +10,6 @@ from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.gap_search import HistoryGap, find_gaps
-from mesh.payments.views.wristbands.overview import scan_wristbands
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 ReadEntry: TypeAlias = Callable[[bytes, int], Iterable[bytes]]
@@ -32,10 +31,3 @@ def wristband_gaps(
 ) -> list[HistoryGap]:
     """Return a wristband's open gaps, oldest first. `seen` are further records that it had, as read from the chip."""
     return find_gaps(views.cards, card, wristband_source(views, read_entry).witnesses(card, seen))
-
-
-def all_gaps(views: DeviceViews, read_entry: ReadEntry) -> list[HistoryGap]:
-    """Return the open gaps of all wristbands, ordered by wristband id."""
-    overview = scan_wristbands(views.tables, views.trust, {})
-    cards = sorted({*overview.plain_with_gaps, *overview.others, *views.cards.sightings.cards()})
-    return [gap for card in cards for gap in wristband_gaps(views, card, read_entry)]

@@ -22,7 +22,6 @@ A registry restored from an old backup catches up from the mesh (mesh.office.reg
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -47,6 +46,7 @@ from mesh.remedies import ConfirmMove, Publish, Refusal, Retire
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file
+from mesh.shell.system.lock import try_lock
 
 AUTHORITY_DIRECTORY: Final = "authority"
 MANAGER_DIRECTORY: Final = "manager"
@@ -187,10 +187,9 @@ class Authority:
         """Lock the registry, so that two concurrent commands cannot both find a name free."""
         descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if not try_lock(descriptor):
+                raise AuthorityBusy(f"another program is using {self.directory}: try again when it has finished")
             yield
-        except BlockingIOError as error:
-            raise AuthorityBusy(f"another program is using {self.directory}: try again when it has finished") from error
         finally:
             os.close(descriptor)
 

@@ -47,7 +47,7 @@ def write_new_file(path: Path, data: bytes, *, private: bool = False) -> None:
 def create_file(path: Path, *, private: bool = False) -> Iterator[BinaryIO]:
     """Like :func:`write_new_file`, for data that the block streams. If the block raises, no file is left."""
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
-    try:
+    with explain_write_errors(path):
         descriptor = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600 if private else 0o644)
         try:
             with os.fdopen(descriptor, "w+b") as file:
@@ -58,6 +58,13 @@ def create_file(path: Path, *, private: bool = False) -> Iterator[BinaryIO]:
         finally:
             partial.unlink(missing_ok=True)
         sync_directory(path.parent)
+
+
+@contextmanager
+def explain_write_errors(path: Path) -> Iterator[None]:
+    """Turn an `OSError` from writing `path` into a `LocalError` or `StorageError`."""
+    try:
+        yield
     except FileExistsError as error:
         raise AlreadyExists(f"{path} already exists and was not modified; move it away if it is not needed") from error
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
@@ -78,12 +85,14 @@ def _link_into_place(partial: Path, path: Path) -> None:
         partial.replace(path)
 
 
-def replace_file(path: Path, data: bytes, *, partial: Path | None = None, backdate_s: float = 0) -> None:
+def replace_file(
+    path: Path, data: bytes, *, partial: Path | None = None, mode: int = 0o666, backdate_s: float = 0
+) -> None:
     """Write `path` durably and atomically, or raise `OSError`. Only one writer may use the temporary file `partial`."""
     partial = partial or path.with_name(f".{path.name}.partial")
     partial.unlink(missing_ok=True)  # An interrupted write may have left it.
     try:
-        with partial.open("xb") as file:
+        with open(partial, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
             file.write(data)
             file.flush()
             if backdate_s:

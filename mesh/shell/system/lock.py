@@ -35,8 +35,8 @@ class StoreInUse(LocalError):
 def lock_directory(directory: Path) -> Iterator[None]:
     """Lock `directory`, or raise :class:`StoreInUse`. The kernel releases the lock if the process dies."""
     with _open(directory / _LOCK_FILE) as descriptor:
-        if not (_try_lock(descriptor, fcntl.LOCK_EX) or _wait_for_turn(directory, descriptor)):
-            owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
+        if not (try_lock(descriptor) or _wait_for_turn(directory, descriptor)):
+            owner = _read_owner(descriptor)
             raise StoreInUse(
                 f"the device in {directory} is in use by process {owner}; nothing was changed. Stop that process "
                 "first, or give this one its own directory: two programs on one store would fork the device's logs"
@@ -68,6 +68,18 @@ def is_shared(directory: Path) -> bool:
     return _is_held(directory / _SHARED_FILE, fcntl.LOCK_SH)
 
 
+def read_lock_owner(directory: Path) -> str | None:
+    """Return the id of the process that has locked the directory, if any."""
+    try:
+        descriptor = os.open(directory / _LOCK_FILE, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError:
+        return None
+    try:
+        return None if try_lock(descriptor, fcntl.LOCK_SH) else _read_owner(descriptor)
+    finally:
+        os.close(descriptor)  # At once, because a program that starts meanwhile would find its device in use.
+
+
 def _wait_for_turn(directory: Path, descriptor: int) -> bool:
     if not is_shared(directory):
         return False
@@ -78,7 +90,7 @@ def _wait_for_turn(directory: Path, descriptor: int) -> bool:
 
 def _lock_within(descriptor: int, seconds: float) -> bool:
     deadline = time.monotonic() + seconds
-    while not _try_lock(descriptor, fcntl.LOCK_EX):
+    while not try_lock(descriptor):
         if time.monotonic() >= deadline:
             return False
         time.sleep(_POLL_S)
@@ -89,15 +101,20 @@ def _is_held(path: Path, probe: int) -> bool:
     if not path.exists():
         return False
     with _open(path) as descriptor:
-        return not _try_lock(descriptor, probe)
+        return not try_lock(descriptor, probe)
 
 
-def _try_lock(descriptor: int, mode: int) -> bool:
+def try_lock(descriptor: int, mode: int = fcntl.LOCK_EX) -> bool:
+    """Lock an open file or directory until it is closed, or return False if somebody else holds its lock."""
     try:
         fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True
+
+
+def _read_owner(descriptor: int) -> str:
+    return os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
 
 
 @contextmanager

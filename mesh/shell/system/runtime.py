@@ -52,7 +52,7 @@ async def _in_thread(work: Callable[[], _Result], *, limiter: trio.CapacityLimit
     return await trio.to_thread.run_sync(work, limiter=eager)
 
 
-def _unix_ms() -> int:
+def unix_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
@@ -88,7 +88,7 @@ class Runtime:
     """Cryptographically secure randomness, for nonces and tap ids."""
     jitter: Callable[[float, float], float] = random.uniform
     """A random number in a range, used only to desynchronise devices."""
-    unix_ms: Callable[[], int] = _unix_ms
+    unix_ms: Callable[[], int] = unix_ms
     """The wall clock, which may be wrong."""
     monotonic_us: Callable[[], int] = _monotonic_us
     """Must be thread-safe."""

@@ -119,7 +119,7 @@ def format_plain_amount(amount_minor: int, currency: Currency) -> NumberCell:
     >>> format_plain_amount(-650, Currency("EUR", 2))
     '-6.50'
     """
-    return NumberCell(currency.format(amount_minor).removeprefix(f"{currency.code} "))
+    return NumberCell(currency.format_plain(amount_minor))
 
 
 # -- Adapters for programs that work with decoded sales ------------------------------------------------------------
