@@ -34,6 +34,7 @@ from mesh.payments.entries.health import Fault, FaultCode, to_health_text
 from mesh.payments.running.device import Device
 from mesh.payments.running.rules_version import announce_rules_version
 from mesh.shell.system.alerts import Alert
+from mesh.shell.system.runtime import first_error
 
 LEDGER_REOPEN_S: Final = 60.0
 """The delay before the local ledger is reopened after a storage error."""
@@ -214,7 +215,7 @@ class UpstreamManager:
                         if backends := [one for one in self._backends if one.wants_accounts == wants_accounts]:
                             nursery.start_soon(self._run_workers, file, backends)
             except* TapmeshError as errors:
-                self._ledger_error = f"the local ledger for backends failed and will be reopened: {_first_leaf(errors)}"
+                self._ledger_error = f"the local ledger for backends failed and will be reopened: {first_error(errors)}"
                 for address in self._backends:
                     self._notify(address, BackendUnavailable(self._ledger_error))
             await trio.sleep(LEDGER_REOPEN_S)
@@ -248,13 +249,6 @@ class UpstreamManager:
         return BackendEndpoint(
             address, self._device.identity.directory, updater, policy, partial(self._notify, address)
         )
-
-
-def _first_leaf(errors: BaseExceptionGroup[TapmeshError]) -> BaseException:
-    error: BaseException = errors
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error
 
 
 @asynccontextmanager

@@ -13,7 +13,8 @@ import trio
 from gateway.office.form_data import FormData
 from gateway.office.handlers import Action, Done, Download, NeedsConfirmation, Page, Submission
 from gateway.office.office import Office
-from gateway.office.progress import Progress, describe_failure, first_error
+from gateway.office.progress import Progress, describe_failure
+from mesh.shell.system.runtime import first_error
 
 JOBS_KEPT_MAX: Final = 100
 UPLOAD_BYTES_KEPT_MAX: Final = 64 * 1024 * 1024

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from mesh.errors import TapmeshError
 from mesh.messages import message_of
 from mesh.shell.system.output import log_to_stderr
+from mesh.shell.system.runtime import first_error
 
 
 @dataclass(slots=True)
@@ -19,11 +20,6 @@ class Progress:
 
     def update(self, done: int, total: int) -> None:
         self.done, self.total = done, total
-
-
-def first_error(error: BaseException) -> BaseException:
-    """Unwrap the exception groups that nurseries add."""
-    return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
 
 
 def describe_failure(failure: BaseException) -> str:

@@ -19,6 +19,7 @@ from mesh.commands.inspection import (
     print_lines,
     resolve_device_directory,
 )
+from mesh.commands.latency_plot import latency_plot
 from mesh.commands.output import exit_on_error
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
@@ -156,9 +157,6 @@ def _print_report(report: LatencyReport, query: str | None, *, as_json: bool, fo
     lines = report_lines(report) if reader is None else reader_lines(reader)
     latency = report.venue if reader is None else reader.latency
     if latency.taps:
-        # Imported late: only the plot needs plotille.
-        from mesh.commands.latency_plot import latency_plot  # noqa: PLC0415
-
         columns = shutil.get_terminal_size().columns
         lines += ["", latency_plot(latency, columns, colours=sys.stdout.isatty())]
     print_lines(lines, follow=follow)

@@ -7,17 +7,12 @@ from __future__ import annotations
 
 from typing import Final
 
-import plotille
-
 from mesh.payments.entries.latency import LatencyStats
 from mesh.payments.entries.latency_body import Measure
+from mesh.shell.system.plot import Axis, Line, draw_plot
 
 CURVES: Final = (("whole tap", "t", "cyan", Measure.TOTAL), ("software overhead", "o", "magenta", Measure.OWN))
-_AXIS_COLUMNS: Final = 13
-"""Width of plotille's y axis labels."""
-_TICK_COLUMNS: Final = 10
 _COLUMNS_MAX: Final = 90
-_ROWS: Final = 12
 _STEPS: Final = 120
 
 
@@ -26,26 +21,16 @@ def latency_plot(latency: LatencyStats, columns: int, *, colours: bool) -> str:
     # Plot only the percentiles that the sample supports: 100 taps have no p99.9.
     nines = min(3, max(1, len(str(latency.taps)) - 1))
     highest_ms = latency.quantile_us(Measure.TOTAL, _quantile(nines)) / 1000
-    figure = plotille.Figure()
-    # plotille puts a tick every ten columns. Choose a width that puts 90, 99 and 99.9 % on ticks.
-    available = min(columns, _COLUMNS_MAX) - _AXIS_COLUMNS - len("-> (taps)")
-    figure.width = max(1, available // (_TICK_COLUMNS * nines)) * _TICK_COLUMNS * nines
-    figure.height = _ROWS
-    figure.with_colors, figure.color_mode = colours, "names"
-    figure.origin = False
-    figure.set_x_limits(0, nines)
-    figure.set_y_limits(0, max(1.0, 1.1 * highest_ms))
-    figure.x_ticks_fkt = lambda value, _next: f"{100 * _quantile(value):.4g} %"
-    figure.y_ticks_fkt = lambda value, _next: f"{value:.0f} ms"
-    figure.x_label, figure.y_label = "taps", "took"
+    x = Axis("taps", 0, nines, lambda value: f"{100 * _quantile(value):.4g} %")
+    y = Axis("took", 0, max(1.0, 1.1 * highest_ms), "{:.0f} ms".format)
+    # Choose a width that puts 90, 99 and 99.9 % on ticks.
+    ticks = max(1, x.ticks_within(min(columns, _COLUMNS_MAX)) // nines) * nines
     steps = [nines * step / _STEPS for step in range(_STEPS + 1)]
-    for number, (name, letter, colour, measure) in enumerate(CURVES):
-        points = [latency.quantile_us(measure, _quantile(step)) / 1000 for step in steps]
-        figure.plot(steps, points, lc=colour, label=name)
-        marked = slice(4 + 8 * number, None, 8 * len(CURVES))
-        figure.scatter(steps[marked], points[marked], lc=colour, marker=letter)
-    legend = [plotille.color(f"{letter} {name}", fg=colour, no_color=not colours) for name, letter, colour, _ in CURVES]
-    return "\n".join([figure.show(), *(f"{' ' * _AXIS_COLUMNS}{line}" for line in legend)])
+    lines = [
+        Line(name, letter, colour, [latency.quantile_us(measure, _quantile(step)) / 1000 for step in steps])
+        for name, letter, colour, measure in CURVES
+    ]
+    return draw_plot(x, y, steps, lines, ticks=ticks, colours=colours)
 
 
 def _quantile(nines: float) -> float:

@@ -13,6 +13,7 @@ from mesh.commands.running import run_interruptible
 from mesh.errors import LocalError, TapmeshError
 from mesh.shell.system.files import require_absent, require_creatable, write_new_file
 from mesh.shell.system.output import Output
+from mesh.shell.system.runtime import first_error
 from reader.chips.link import BadDevicePath, HardwareAntenna
 from reader.chips.profile import ChipRefused, DetectedChip
 from reader.chips.radio import NO_DEVICE, open_hardware
@@ -82,10 +83,7 @@ def _ungrouped() -> Iterator[None]:
     try:
         yield
     except BaseExceptionGroup as group:
-        error: BaseException = group
-        while isinstance(error, BaseExceptionGroup):
-            error = error.exceptions[0]
-        raise error from None
+        raise first_error(group) from None
 
 
 class _SampleTest:

@@ -125,8 +125,7 @@ class SettlementService:
         """Respond to a request from an authenticated device of this venue."""
         if peer.serial in self.revoked:
             revocation = await self.read(lambda ledger: ledger.replica.revocation_of(peer.serial))
-            refusal = _json_response({"error": revoked_message(peer), "revocation": revocation.hex()})
-            return replace(refusal, status=HTTPStatus.FORBIDDEN)
+            return json_response(HTTPStatus.FORBIDDEN, {"error": revoked_message(peer), "revocation": revocation.hex()})
         match request.method, request.path:
             case "POST", path if path in _POST_PATHS:
                 return await self._post(request, peer)
@@ -292,7 +291,8 @@ class SettlementService:
 
     async def _report(self, path: str) -> Response:
         if path == "/v1/status":
-            return _json_response(await self._in_thread(lambda: status_report(self._ledger, self._certificate.name)))
+            status = await self._in_thread(lambda: status_report(self._ledger, self._certificate.name))
+            return json_response(HTTPStatus.OK, status)
         if self._ledger_report is None:
             return error_response(HTTPStatus.NOT_FOUND, f"unknown path {path}")
         try:
@@ -383,14 +383,14 @@ def find_bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes
     return bad
 
 
+def json_response(status: int, payload: dict[str, object]) -> Response:
+    return Response(status, JSON, json.dumps(payload).encode() + b"\n")
+
+
 def error_response(status: int, message: str, headers: Mapping[str, str] = MappingProxyType({})) -> Response:
-    return Response(status, JSON, json.dumps({"error": message}).encode() + b"\n", headers=headers)
+    return replace(json_response(status, {"error": message}), headers=headers)
 
 
 def method_not_allowed(request: Request, allow: str) -> Response:
     message = f"{request.method} is not allowed for {request.path}; use {allow}"
     return replace(error_response(HTTPStatus.METHOD_NOT_ALLOWED, message), allow=allow)
-
-
-def _json_response(report: dict[str, object]) -> Response:
-    return Response(HTTPStatus.OK, JSON, json.dumps(report).encode() + b"\n")

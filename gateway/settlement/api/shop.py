@@ -27,13 +27,13 @@ import trio
 from gateway.settlement.accounting.rows import OrderRow
 from gateway.settlement.accounting.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
 from gateway.settlement.api.server import listen
-from gateway.settlement.api.service import SettlementService, error_response, method_not_allowed
+from gateway.settlement.api.service import SettlementService, error_response, json_response, method_not_allowed
 from mesh.errors import LocalError
 from mesh.limits import SHOP_CONNECTIONS_MAX, SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
 from mesh.shell.system.files import AlreadyExists, read_secret_lines, write_new_file
 from mesh.shell.system.output import Output
 from mesh.web.connection_limit import ConnectionLimit
-from mesh.web.http import JSON, Request, Response
+from mesh.web.http import Request, Response
 from mesh.web.server import serve_client
 
 SECRET_FILE: Final = "shop-secret"
@@ -123,7 +123,7 @@ class ShopApi:
                     return _order_response(await self._service.order(_parse_order(match[1], request.body)))
                 case "DELETE":
                     order = await self._service.cancel_order(match[1])
-                    return _json_response(HTTPStatus.OK, {"order": order.id, "taken": False})
+                    return json_response(HTTPStatus.OK, {"order": order.id, "taken": False})
                 case _:
                     return method_not_allowed(request, "PUT, DELETE")
         except OrderIdReused as error:
@@ -159,14 +159,10 @@ def _order_response(order: OrderRow) -> Response:
     payload = {"order": order.id, "taken": order.state == ShopOrderState.TAKEN}
     if order.state == ShopOrderState.GIVEN_BACK:
         error = "this order was cancelled: a new one needs a new id"
-        return _json_response(HTTPStatus.GONE, {**payload, "error": error})
+        return json_response(HTTPStatus.GONE, {**payload, "error": error})
     payload |= {"bar": order.bar, "product": order.name, "number": order.quantity, "left": order.still}
     if order.state == ShopOrderState.TAKEN:
-        return _json_response(HTTPStatus.OK, payload)
-    return _json_response(
+        return json_response(HTTPStatus.OK, payload)
+    return json_response(
         HTTPStatus.CONFLICT, {**payload, "error": f"only {order.still} {order.name} were left at {order.bar}"}
     )
-
-
-def _json_response(status: int, payload: dict[str, object]) -> Response:
-    return Response(status, JSON, json.dumps(payload).encode() + b"\n")

@@ -5,51 +5,27 @@ A flat section means that another limit bounds the loss, so a lower ceiling ther
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from mesh.office.planning.exposure import CloneExposure
-from mesh.office.planning.plot import AXIS_COLUMNS, COLUMNS_MAX, ROWS, TICK_COLUMNS, write_svg
+from mesh.office.planning.plot import COLUMNS_MAX, write_svg
 from mesh.payments.formats.currency import Currency
+from mesh.shell.system.plot import Axis, Line, draw_plot
 
 _STEPS: Final = 240
-_STYLES: Final = (("z", "cyan", "#0277bd"), ("r", "magenta", "#ad1457"))
-"""Marker letter, terminal colour and SVG colour for each scenario."""
-
-
-@dataclass(frozen=True, slots=True)
-class _ExposureCurve:
-    name: str
-    letter: str
-    colour: str
-    stroke: str
-    amounts: tuple[float, ...]
-    """In the currency's major unit, one for each ceiling."""
+_STYLES: Final = (("z", "cyan"), ("r", "magenta"))
+"""Marker letter and terminal colour for each scenario."""
+_STROKES: Final = ("#0277bd", "#ad1457")
 
 
 def terminal_plot(exposure: CloneExposure, currency: Currency, columns: int, *, colours: bool) -> str:
     """Draw the curves with braille characters, at most `columns` wide."""
-    import plotille  # noqa: PLC0415 - only this plot needs it
-
     ceilings, curves = _ceilings(exposure, currency), _curves(exposure, currency)
-    maximum = max(1.0, *(max(curve.amounts) for curve in curves))
-    room = min(columns, COLUMNS_MAX) - AXIS_COLUMNS - len("-> (ceiling)")
-    figure = plotille.Figure()
-    figure.width, figure.height = max(2, room // TICK_COLUMNS) * TICK_COLUMNS, ROWS
-    figure.with_colors, figure.color_mode = colours, "names"
-    figure.origin = False
-    figure.set_x_limits(0, ceilings[-1])
-    figure.set_y_limits(0, maximum * 1.02)
-    figure.x_ticks_fkt = lambda value, _next: f"{value:.0f}"
-    figure.y_ticks_fkt = lambda value, _next: f"{value:.0f}"
-    figure.x_label, figure.y_label = "ceiling", currency.code
-    for number, curve in enumerate(curves):
-        figure.plot(ceilings, curve.amounts, lc=curve.colour, label=curve.name)
-        markers = slice(4 + 8 * number, None, 8 * len(curves))
-        figure.scatter(ceilings[markers], curve.amounts[markers], lc=curve.colour, marker=curve.letter)
-    legend = [plotille.color(f"{curve.letter} {curve.name}", fg=curve.colour, no_color=not colours) for curve in curves]
-    return "\n".join([figure.show(), *(f"{' ' * AXIS_COLUMNS}{text}" for text in legend)])
+    x = Axis("ceiling", 0, ceilings[-1], "{:.0f}".format)
+    y = Axis(currency.code, 0, 1.02 * max(1.0, *(max(curve.values) for curve in curves)), "{:.0f}".format)
+    return draw_plot(x, y, ceilings, curves, ticks=max(2, x.ticks_within(min(columns, COLUMNS_MAX))), colours=colours)
 
 
 def save_plot(exposure: CloneExposure, currency: Currency, path: Path) -> None:
@@ -60,9 +36,9 @@ def save_plot(exposure: CloneExposure, currency: Currency, path: Path) -> None:
     chart = leather.Chart("Maximum loss from cloned wristbands")
     chart.add_x_axis(name=f"offline ceiling, {currency.code}")
     chart.add_y_axis(name=currency.code)
-    for curve in _curves(exposure, currency):
-        points = list(zip(ceilings, curve.amounts, strict=True))
-        chart.add_line(points, name=curve.name, stroke_color=curve.stroke, width=3)
+    for curve, stroke in zip(_curves(exposure, currency), _STROKES, strict=True):
+        points = list(zip(ceilings, curve.values, strict=True))
+        chart.add_line(points, name=curve.name, stroke_color=stroke, width=3)
     write_svg(chart, path)
 
 
@@ -73,15 +49,14 @@ def _ceilings(exposure: CloneExposure, currency: Currency) -> list[float]:
     return [maximum * step / _STEPS for step in range(_STEPS + 1)]
 
 
-def _curves(exposure: CloneExposure, currency: Currency) -> list[_ExposureCurve]:
+def _curves(exposure: CloneExposure, currency: Currency) -> list[Line]:
+    """Return each scenario's exposure in major units, with one value for each ceiling."""
     major = 10**currency.exponent
     threats = [
         replace(exposure.threat, limits=replace(exposure.threat.limits, ceiling_minor=round(ceiling * major)))
         for ceiling in _ceilings(exposure, currency)
     ]
     return [
-        _ExposureCurve(
-            scenario.name, *style, tuple(threat.exposure_minor(scenario.parts) / major for threat in threats)
-        )
+        Line(scenario.name, *style, tuple(threat.exposure_minor(scenario.parts) / major for threat in threats))
         for scenario, style in zip(exposure.situations, _STYLES, strict=True)
     ]

@@ -16,15 +16,12 @@ from typing import Any, Final
 from mesh.errors import LocalError
 from mesh.office.planning.analysis import PlanAnalysis
 from mesh.office.planning.plan import format_length
+from mesh.shell.system.plot import Axis, Line, draw_plot
 
 SUFFIX: Final = ".svg"
 _SHORTEST_S: Final = 0.1
 """Start of the time axis. Shorter delays are included in the first point."""
-AXIS_COLUMNS: Final = 13
-"""Width of plotille's y-axis labels."""
-TICK_COLUMNS: Final = 10
 COLUMNS_MAX: Final = 120
-ROWS: Final = 12
 _STEPS: Final = 240
 _TICKS_S: Final = (0.1, 1, 10, 60, 300, 900, 1800, 3600, 7200, 14400, 28800, 86400, 345600)
 
@@ -65,28 +62,15 @@ def curves(analysis: PlanAnalysis) -> tuple[Curve, ...]:
 
 def terminal_plot(analysis: PlanAnalysis, columns: int, *, colours: bool) -> str:
     """Draw the curves with braille characters, at most `columns` wide."""
-    import plotille  # noqa: PLC0415 - only this plot needs it
-
     drawn = curves(analysis)
-    low, high = _range(drawn)
-    width = max(2, (min(columns, COLUMNS_MAX) - AXIS_COLUMNS - len("-> (time)")) // TICK_COLUMNS) * TICK_COLUMNS
-    figure = plotille.Figure()
-    figure.width, figure.height = width, ROWS
-    figure.with_colors, figure.color_mode = colours, "names"
-    figure.origin = False
-    figure.set_x_limits(low, high)
-    figure.set_y_limits(0, 100)
-    figure.x_ticks_fkt = lambda value, _next: _format_tick(10**value)
-    figure.y_ticks_fkt = lambda value, _next: f"{value:.0f} %"
-    figure.x_label, figure.y_label = "time", "share"
-    for number, curve in enumerate(drawn):
-        steps = [low + (high - low) * step / _STEPS for step in range(_STEPS + 1)]
-        percents = [_clamp_to_canvas(curve.percent(10**step)) for step in steps]
-        figure.plot(steps, percents, lc=curve.colour, label=curve.name)
-        markers = slice(4 + 8 * number, None, 8 * len(drawn))
-        figure.scatter(steps[markers], percents[markers], lc=curve.colour, marker=curve.letter)
-    legend = [plotille.color(f"{curve.letter} {curve.name}", fg=curve.colour, no_color=not colours) for curve in drawn]
-    return "\n".join([figure.show(), *(f"{' ' * AXIS_COLUMNS}{line}" for line in legend)])
+    x = Axis("time", *_range(drawn), lambda value: _format_tick(10**value))
+    y = Axis("share", 0, 100, "{:.0f} %".format)
+    steps = [x.low + (x.high - x.low) * step / _STEPS for step in range(_STEPS + 1)]
+    lines = [
+        Line(curve.name, curve.letter, curve.colour, [_clamp_to_canvas(curve.percent(10**step)) for step in steps])
+        for curve in drawn
+    ]
+    return draw_plot(x, y, steps, lines, ticks=max(2, x.ticks_within(min(columns, COLUMNS_MAX))), colours=colours)
 
 
 def require_plot_file(path: Path) -> None:

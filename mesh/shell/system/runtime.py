@@ -52,6 +52,11 @@ async def _in_thread(work: Callable[[], _Result], *, limiter: trio.CapacityLimit
     return await trio.to_thread.run_sync(work, limiter=eager)
 
 
+def first_error(error: BaseException) -> BaseException:
+    """Unwrap the exception groups that nurseries add."""
+    return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
+
+
 def unix_ms() -> int:
     return time.time_ns() // 1_000_000
 

@@ -28,25 +28,41 @@ class PublishedList(Protocol):
 
 
 ListT = TypeVar("ListT", bound=PublishedList)
+_Key = TypeVar("_Key")
+_Record = TypeVar("_Record")
 
 
-class PublishedView(Generic[ListT]):
-    """All published versions of one kind of list."""
+class ManagerRecords(Generic[_Key, _Record]):
+    """The records in managers' entries of one kind. Those with the same `key` count once."""
 
-    def __init__(self, decode: Callable[[bytes], ListT], trust: TrustView) -> None:
-        self._decode, self._trust = decode, trust
-        self._lists: dict[bytes, tuple[ListT, set[tuple[bytes, int, bytes]]]] = {}
-        """Each version by digest, with the (log id, seq, entry id) of the entries that published it."""
+    def __init__(self, decode: Callable[[bytes], _Record], key: Callable[[_Record], _Key], trust: TrustView) -> None:
+        self._decode, self._key, self._trust = decode, key, trust
+        self._records: dict[_Key, tuple[_Record, set[tuple[bytes, int, bytes]]]] = {}
+        """Each record by key, with the (log id, seq, entry id) of the entries that published it."""
 
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
         """Add an entry. It is ignored if it is malformed or not from a manager."""
         if Role.MANAGER not in roles:
             return
         try:
-            version = self._decode(body)
+            record = self._decode(body)
         except PeerError:
             return
-        self._lists.setdefault(version.digest, (version, set()))[1].add((log_id, seq, entry_id))
+        self._records.setdefault(self._key(record), (record, set()))[1].add((log_id, seq, entry_id))
+
+    def _trusted(self) -> list[_Record]:
+        return [
+            record
+            for record, entries in self._records.values()
+            if not all(self._trust.is_cut_off(*entry) for entry in entries)
+        ]
+
+
+class PublishedView(ManagerRecords[bytes, ListT]):
+    """All published versions of one kind of list, by digest."""
+
+    def __init__(self, decode: Callable[[bytes], ListT], trust: TrustView) -> None:
+        super().__init__(decode, lambda version: version.digest, trust)
 
     def rivals(self) -> list[ListT]:
         """Return the versions that are neither replaced nor revoked, the effective one first. Usually there is one."""
@@ -63,24 +79,17 @@ class PublishedView(Generic[ListT]):
     def known(self) -> list[ListT]:
         """Return every version ever published, newest first: :meth:`rivals` lead, and revoked versions come last."""
         trusted = {version.digest: version for version in self._trusted()}
-        revoked = {digest: version for digest, (version, _) in self._lists.items() if digest not in trusted}
+        revoked = {digest: version for digest, (version, _) in self._records.items() if digest not in trusted}
         return [*_newest_first(trusted), *_newest_first(revoked)]
 
     def named(self, beginning: str) -> ListT | None:
         """Return the only version whose hexadecimal digest has this prefix, or None."""
-        matches = [version for digest, (version, _) in self._lists.items() if digest.hex().startswith(beginning)]
+        matches = [version for digest, (version, _) in self._records.items() if digest.hex().startswith(beginning)]
         return matches[0] if len(matches) == 1 else None
 
     def published_at(self, version: ListT) -> list[tuple[bytes, int]]:
         """Return the log id and seq of each entry that published this version."""
-        return sorted((log_id, seq) for log_id, seq, _ in self._lists[version.digest][1])
-
-    def _trusted(self) -> list[ListT]:
-        return [
-            version
-            for version, entries in self._lists.values()
-            if not all(self._trust.is_cut_off(*entry) for entry in entries)
-        ]
+        return sorted((log_id, seq) for log_id, seq, _ in self._records[version.digest][1])
 
 
 def _newest_first(versions: Mapping[bytes, ListT]) -> Iterator[ListT]:

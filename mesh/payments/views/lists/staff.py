@@ -32,7 +32,7 @@ class StaffView(PublishedView[StaffList]):
 
     def _with_supervisors(self, staff: StaffList) -> StaffList:
         """If two managers published the same list concurrently, the supervisors of both count."""
-        trusted = (entry for entry in self._lists[staff.digest][1] if not self._trust.is_cut_off(*entry))
+        trusted = (entry for entry in self._records[staff.digest][1] if not self._trust.is_cut_off(*entry))
         keys = {(log_id, seq, staff.digest) for log_id, seq, _ in trusted} & self._supervisors.keys()
         numbers = frozenset(number for key in keys for number in self._supervisors[key])
         return replace(staff, supervisors=numbers) if keys else staff

@@ -13,44 +13,26 @@ items leave the stock when they are handed out, and join that of the bar to whic
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from mesh.core.device_name import folded_name
-from mesh.core.kinds import Role
-from mesh.errors import PeerError
 from mesh.payments.entries.sale import SaleBody
 from mesh.payments.entries.stock import Delivery, StockKey, decode_delivery
+from mesh.payments.views.lists.published import ManagerRecords
 from mesh.replication.trust import TrustView
 
 
-class StockView:
+class StockView(ManagerRecords[Hashable, Delivery]):
     """The deliveries recorded in STOCK entries."""
 
     def __init__(self, trust: TrustView) -> None:
-        self._trust = trust
-        self._deliveries: dict[Hashable, tuple[Delivery, set[tuple[bytes, int, bytes]]]] = {}
-        """Each delivery by content, with the (log id, seq, entry id) of the entries that recorded it."""
-
-    def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
-        """Add an entry. It is ignored if it is malformed or not from a manager."""
-        if Role.MANAGER not in roles:
-            return
-        try:
-            delivery = decode_delivery(body)
-        except PeerError:
-            return
-        content = delivery.again, frozenset(delivery.places.items())
-        self._deliveries.setdefault(content, (delivery, set()))[1].add((log_id, seq, entry_id))
+        super().__init__(decode_delivery, lambda delivery: (delivery.again, frozenset(delivery.places.items())), trust)
 
     def deliveries(self) -> list[Delivery]:
         """Return the distinct deliveries that are not cut off by a revocation."""
-        return [
-            delivery
-            for delivery, entries in self._deliveries.values()
-            if not all(self._trust.is_cut_off(*entry) for entry in entries)
-        ]
+        return self._trusted()
 
     def delivered(self) -> dict[StockKey, int]:
         """Return the net quantities delivered, sorted by bar and product. Negative totals become 0."""
@@ -61,7 +43,7 @@ class StockView:
 
     def bar_names(self, devices: Iterable[str]) -> dict[str, str]:
         """Map case-folded bar names to display names, preferring the spelling in `devices` to that in deliveries."""
-        spellings = {bar for delivery, _ in self._deliveries.values() for bar, _ in delivery.numbers}
+        spellings = {bar for delivery, _ in self._records.values() for bar, _ in delivery.numbers}
         return {folded_name(bar): bar for bar in (*sorted(spellings, reverse=True), *devices)}
 
 
