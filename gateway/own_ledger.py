@@ -22,6 +22,7 @@ from gateway.settlement.opening import locate_ledger
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.payments.service.program import Program
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.log_levels import Level
 
 
 @asynccontextmanager
@@ -44,8 +45,9 @@ async def run_own_ledger(
         program.emit("ledger", f"running the ledger on {url}", address=url, port=port)
         opened.set()
 
-    def on_standby(port: int, reason: str) -> None:
-        program.emit("standby", f"the ledger on {url} is on standby: {reason}", address=url, port=port, reason=reason)
+    def on_standby(port: int, reason: str, level: Level) -> None:
+        text = f"the ledger on {url} is on standby: {reason}"
+        program.emit("standby", text, address=url, port=port, reason=reason, level=level)
         opened.set()
 
     events = ServiceEvents(partial(_note, program), on_active=on_active, on_standby=on_standby)

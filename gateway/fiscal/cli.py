@@ -33,6 +33,7 @@ from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import read_file, require_absent, write_new_file
+from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
@@ -93,8 +94,9 @@ def run(
     def on_active(systems: int) -> None:
         output.emit("ready", f"READY: sending the sales of {systems} registers", systems=systems)
 
-    def on_standby(reason: str) -> None:
-        output.emit("standby", f"STANDBY: {reason}. All sales are stored and will be sent later", reason=reason)
+    def on_standby(reason: str, level: Level) -> None:
+        text = f"STANDBY: {reason}. All sales are stored and will be sent later"
+        output.emit("standby", text, reason=reason, level=level)
 
     events = AgentEvents(partial(_show_progress, output, set()), warn, on_active, on_standby)
     start = partial(run_agent, takes_over=takes_over, retries_rejected=retries_rejected, timeout_s=patience_s)

@@ -24,6 +24,7 @@ from gateway.settlement.storage.fiscal_connection import FiscalConnection, Fisca
 from gateway.settlement.storage.waiting import wait_briefly
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
+from mesh.shell.system.log_levels import Level
 
 _Result = TypeVar("_Result")
 
@@ -34,7 +35,11 @@ _LAST_TURN: Final = "last lease"
 
 @asynccontextmanager
 async def exclude_other_machines(
-    connection: FiscalConnection, outbox: FiscalOutbox, on_waiting: Callable[[str], None], *, creates_ledger: bool
+    connection: FiscalConnection,
+    outbox: FiscalOutbox,
+    on_waiting: Callable[[str, Level], None],
+    *,
+    creates_ledger: bool,
 ) -> AsyncIterator[None]:
     """Hold the lease during the block. Losing it cancels the block, and raises `LedgerUnavailable`."""
     with closing(connection):

@@ -32,6 +32,7 @@ from mesh.payments.formats.fiscal_mark import FiscalMark
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.net.connection import flatten_errors
+from mesh.shell.system.log_levels import Level
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 _CONCURRENT_LISTINGS: Final = 16
@@ -54,7 +55,7 @@ class AgentEvents:
     warn: Callable[[str], None]
     on_active: Callable[[int], None]
     """Receives the number of systems, each time that the agent starts sending."""
-    on_standby: Callable[[str], None]
+    on_standby: Callable[[str, Level], None]
     """Receives the reason why the agent cannot send, whenever it changes."""
 
 
@@ -70,10 +71,10 @@ async def run_agent(
     """Submit sales until cancelled. After losing the ledger or the lease, start again from the outbox."""
     root, metrics = load_identity(directory).root, FiscalMetrics(monitor or Monitor())
 
-    def stand_by(reason: str) -> None:
+    def stand_by(reason: str, level: Level) -> None:
         if reason != metrics.standby_reason:
             metrics.standby_reason = reason
-            events.on_standby(reason)
+            events.on_standby(reason, level)
 
     def on_active(systems: int) -> None:
         metrics.standby_reason = ""
@@ -91,7 +92,7 @@ async def run_agent(
                 async with exclude_other_machines(connection, outbox, stand_by, creates_ledger=False):
                     await send(takes_over=takes_over)
             except* LedgerUnavailable as errors:
-                stand_by(str(next(flatten_errors(errors))))
+                stand_by(str(next(flatten_errors(errors))), Level.WARNING)
             await trio.sleep(IDLE_S)
             if outbox.lease is None:  # The ledger may have been moved to PostgreSQL.
                 connection = locate_ledger(directory, root).connect_fiscal()

@@ -42,6 +42,7 @@ from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
@@ -118,9 +119,9 @@ def run(
         text = f"READY settlement service on {url}{f'. {TEST_EVENT}' if is_test else ''}"
         output.emit("ready", text, address=url, port=port, test_event=is_test)
 
-    def on_standby(port: int, reason: str) -> None:
+    def on_standby(port: int, reason: str, level: Level) -> None:
         url = f"https://{Endpoint(listen.host, port)}"
-        output.emit("standby", f"STANDBY on {url}: {reason}", address=url, port=port, reason=reason)
+        output.emit("standby", f"STANDBY on {url}: {reason}", address=url, port=port, reason=reason, level=level)
 
     async def main() -> None:
         events = ServiceEvents(note, on_upload, on_active, on_standby)

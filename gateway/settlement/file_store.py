@@ -21,6 +21,7 @@ from gateway.settlement.storage.store import ActiveLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.shell.identity.restore_detection import birth_time
 from mesh.shell.monitoring.monitor import Monitor
+from mesh.shell.system.log_levels import Level
 
 MIGRATED_FILE: Final = f"{DATABASE_FILE}.migrated"
 """The name of the SQLite ledger after its move to PostgreSQL."""
@@ -76,7 +77,7 @@ class FileStore:
         self,
         service: DeviceCertificate,
         report: Callable[[str], None],
-        on_waiting: Callable[[str], None],
+        on_waiting: Callable[[str, Level], None],
         *,
         new_epoch: bool,
     ) -> AsyncIterator[ActiveLedger]:

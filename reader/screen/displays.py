@@ -92,7 +92,7 @@ class LineDisplay:
             data["staff"] = lines.notice_text(screen, self._venue.currency, abilities)
         elif isinstance(screen, Red):
             data["staff"] = lines.decline_text(screen, abilities)
-        self._program.emit(event, lines.format_line(screen, self._venue.currency, abilities), **data)
+        self._program.output.reply(event, lines.format_line(screen, self._venue.currency, abilities), **data)
 
     def show_foreign_tag(self, reason: str) -> None:
         self._program.emit("not_ours", f"RED    {capitalise(reason)}. Nothing was charged.", reason=reason)
@@ -118,11 +118,12 @@ class LineDisplay:
             )
 
     def show_rejection(self, reason: str) -> None:
-        self._program.emit("refused", f"AMBER  {reason}", reason=reason)
+        self._program.output.reply("refused", f"AMBER  {reason}", reason=reason)
 
     def show_reply(self, reply: RegisterReply) -> None:
-        self._program.emit(reply.event, reply.text, **reply.fields)
         output = self._program.output
+        emit = output.reply if reply.event == "refused" else output.emit  # Some others, like `nfc_restored`, are logs.
+        emit(reply.event, reply.text, **reply.fields)
         if reply.secret and not (output.as_json or output.use_stderr) and sys.stdout.isatty():
             click.echo(reply.secret)
         if reply.followed_by is not None:

@@ -33,6 +33,7 @@ from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.net.connection import flatten_errors
 from mesh.shell.system.lock import lock_directory
+from mesh.shell.system.log_levels import Level
 
 _RETRY_S: Final = 1.0
 """The pause after stepping down. It lets a healthy standby take the lease first."""
@@ -45,7 +46,7 @@ class ServiceEvents:
     report: Callable[[str], None] = lambda text: None
     on_upload: Callable[[UploadSummary], None] = lambda summary: None
     on_active: Callable[[int], None] = lambda port: None
-    on_standby: Callable[[int, str], None] = lambda port, reason: None
+    on_standby: Callable[[int, str, Level], None] = lambda port, reason, level: None
     """Called whenever the reason changes."""
     state: ServiceState = field(default_factory=ServiceState)
 
@@ -140,7 +141,7 @@ class _Process:
                         await self._serve(held)
             except* LedgerUnavailable as errors:
                 await trio.lowlevel.checkpoint()  # A shutdown closes the connection too.
-                self._stand_by(str(next(flatten_errors(errors))))
+                self._stand_by(str(next(flatten_errors(errors))), Level.WARNING)
                 pause_s = _RETRY_S
 
     def _report_from_thread(self, text: str) -> None:
@@ -150,10 +151,10 @@ class _Process:
         self.metrics.record_upload(upload)
         self.events.on_upload(upload)
 
-    def _stand_by(self, reason: str) -> None:
+    def _stand_by(self, reason: str, level: Level) -> None:
         if reason != self.events.state.standby_reason:
             self.events.state.standby_reason = reason
-            self.events.on_standby(self._port, reason)
+            self.events.on_standby(self._port, reason, level)
 
     async def _close_connections(self, scope: trio.CancelScope) -> None:
         with scope:

@@ -17,6 +17,7 @@ from gateway.settlement.postgres.schema import has_ledger
 from gateway.settlement.postgres.transactions import SNAPSHOT
 from gateway.settlement.storage.fiscal_connection import FiscalLease, decode_acks, storage_errors_as_unavailable
 from mesh.payments.formats.fiscal_mark import FiscalMark
+from mesh.shell.system.log_levels import Level
 
 FISCAL_LEASE: Final = "fiscal"
 _HISTORY: Final = "SELECT extract(epoch FROM pg_postmaster_start_time()) || ' ' || '{schema}.lease'::regclass::oid"
@@ -63,7 +64,7 @@ class PostgresFiscalConnection:
 
     @asynccontextmanager
     async def hold_lease(
-        self, on_waiting: Callable[[str], None], *, creates_ledger: bool
+        self, on_waiting: Callable[[str, Level], None], *, creates_ledger: bool
     ) -> AsyncIterator[FiscalLease]:
         lease = self._lease
         try:

@@ -23,6 +23,7 @@ from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import LoginRefused, Session, VenueDatabase
 from gateway.settlement.postgres.schema import create_ledger, has_ledger
 from mesh.errors import LocalError, StorageError
+from mesh.shell.system.log_levels import Level
 
 LEASE_S: Final = 10.0
 RENEW_S: Final = 1.0
@@ -87,17 +88,17 @@ class Lease:
         if not self.is_valid:
             raise LedgerUnavailable(f"the lease was not renewed within {LEASE_S:.0f} s")
 
-    async def acquire(self, on_waiting: Callable[[str], None], *, creates_ledger: bool = True) -> None:
-        """Wait for the lease, through outages of the database. `on_waiting` receives the reason after each attempt."""
+    async def acquire(self, on_waiting: Callable[[str, Level], None], *, creates_ledger: bool = True) -> None:
+        """Wait for the lease, through outages of the database. `on_waiting` gets each attempt's reason and level."""
         while True:
             try:
                 if (holder := await self.try_acquire(creates_ledger=creates_ledger)) is None:
                     return
-                on_waiting(f"{holder} is active")
+                on_waiting(f"{holder} is active", Level.INFO)
             except LedgerUnavailable as error:
                 if isinstance(error, LoginRefused) and not self._has_logged_in:
                     raise LocalError(f"{error}. Nothing was started") from error
-                on_waiting(str(error))
+                on_waiting(str(error), Level.WARNING)
             await trio.sleep(POLL_S)
 
     async def try_acquire(self, *, creates_ledger: bool = True) -> str | None:

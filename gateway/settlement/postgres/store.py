@@ -28,6 +28,7 @@ from gateway.settlement.storage.store import ActiveLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.errors import LocalError
 from mesh.shell.monitoring.monitor import Monitor
+from mesh.shell.system.log_levels import Level
 
 SETTLEMENT_LEASE: Final = "settlement"
 
@@ -98,7 +99,7 @@ class PostgresStore:
             return export_ledger(snapshot, path)
 
     @asynccontextmanager
-    async def sole_writer(self, on_waiting: Callable[[str], None]) -> AsyncIterator[WriterSession]:
+    async def sole_writer(self, on_waiting: Callable[[str, Level], None]) -> AsyncIterator[WriterSession]:
         """Hold the lease during the block. Losing it closes the session, and raises `LedgerUnavailable`."""
         try:
             await self._lease.acquire(on_waiting)
@@ -116,7 +117,7 @@ class PostgresStore:
         self,
         service: DeviceCertificate,
         report: Callable[[str], None],
-        on_waiting: Callable[[str], None],
+        on_waiting: Callable[[str, Level], None],
         *,
         new_epoch: bool,
     ) -> AsyncIterator[ActiveLedger]:

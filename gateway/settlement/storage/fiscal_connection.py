@@ -22,6 +22,7 @@ from gateway.settlement.storage.database import BUSY_MS, select
 from mesh.errors import PeerError, StorageError
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
+from mesh.shell.system.log_levels import Level
 
 FISCAL_ACKS_FILE: Final = "fiscal-marks.db"
 _SCHEMA: Final = """
@@ -63,7 +64,7 @@ class FiscalConnection(Protocol):
         ...
 
     def hold_lease(
-        self, on_waiting: Callable[[str], None], *, creates_ledger: bool
+        self, on_waiting: Callable[[str, Level], None], *, creates_ledger: bool
     ) -> AbstractAsyncContextManager[FiscalLease | None]:
         """Wait for the lease and hold it, or yield None if the store cannot be shared between machines."""
         ...
@@ -98,7 +99,7 @@ class FileFiscalConnection:
         with _open(self._path) as db, _transaction(db):
             db.executemany(_WRITE, [(f"{ack.register:x}", ack.encode()) for ack in acks])
 
-    def hold_lease(self, on_waiting: Callable[[str], None], *, creates_ledger: bool) -> nullcontext[None]:
+    def hold_lease(self, on_waiting: Callable[[str, Level], None], *, creates_ledger: bool) -> nullcontext[None]:
         return nullcontext()
 
     def close(self) -> None:

@@ -14,6 +14,7 @@ from gateway.settlement.storage.contacts import ContactLog
 from gateway.settlement.storage.fiscal_connection import FiscalConnection
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.shell.monitoring.monitor import Monitor
+from mesh.shell.system.log_levels import Level
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +72,7 @@ class LedgerStore(Protocol):
         self,
         service: DeviceCertificate,
         report: Callable[[str], None],
-        on_waiting: Callable[[str], None],
+        on_waiting: Callable[[str, Level], None],
         *,
         new_epoch: bool,
     ) -> AbstractAsyncContextManager[ActiveLedger]:

@@ -40,12 +40,5 @@ def event_level(event: str, fields: Mapping[str, object]) -> Level:
             return Level.ERROR
         case "catch_up", {"stalled": True}:
             return Level.WARNING
-        case "standby", {"reason": str(reason)} if not reason.endswith(" is active"):
-            return Level.WARNING  # Waiting for the database, and not for another process.
         case _:
             return LOG_EVENTS.get(event, Level.INFO)
-
-
-def is_log_line(event: str, text: str) -> bool:
-    """Return whether an event's text may get a timestamp. A register's AMBER line is a `refused` event, but a reply."""
-    return event in LOG_EVENTS and not text.startswith("AMBER")

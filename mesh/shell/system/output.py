@@ -11,7 +11,7 @@ from typing import TypeAlias
 import click
 
 from mesh.shell.system.log_format import PROCESS_LOG, LogFormat, timestamp
-from mesh.shell.system.log_levels import Level, event_level, is_log_line
+from mesh.shell.system.log_levels import LOG_EVENTS, Level, event_level
 
 Json: TypeAlias = "str | int | float | bool | None | Sequence[Json] | Mapping[str, Json]"
 
@@ -29,8 +29,15 @@ class Output:
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
         """Print `event` and `fields` in JSON mode; otherwise print `text`, unless it is None."""
+        self._write(event, text, fields, is_reply=False)
+
+    def reply(self, event: str, text: str, /, **fields: Json) -> None:
+        """Emit the answer to a command. Scripts parse its text, so it gets no timestamp even if it is a refusal."""
+        self._write(event, text, fields, is_reply=True)
+
+    def _write(self, event: str, text: str | None, fields: Mapping[str, Json], *, is_reply: bool) -> None:
         shown = text if self.shows_text(event, fields) else None
-        line = format_event(event, shown, fields, as_json=self.as_json, on_stderr=self.use_stderr)
+        line = format_event(event, shown, fields, as_json=self.as_json, on_stderr=self.use_stderr, is_reply=is_reply)
         if line is None or self._pipe_closed or (self.use_stderr and sys.stderr.isatty()):
             return
         try:
@@ -41,14 +48,14 @@ class Output:
 
 
 def format_event(
-    event: str, text: str | None, fields: Mapping[str, Json], *, as_json: bool, on_stderr: bool = False
+    event: str, text: str | None, fields: Mapping[str, Json], *, as_json: bool, on_stderr: bool, is_reply: bool = False
 ) -> str | None:
     """Return an event as a standard stream gets it, with its time and level; None if there is nothing to print."""
     level, log_format = event_level(event, fields), PROCESS_LOG.stderr if on_stderr else PROCESS_LOG.stdout
     if as_json:
         line = json.dumps({"event": event, **fields, "time": timestamp(), "level": level}, ensure_ascii=False)
         return log_format.apply(line, level, is_log_line=False)
-    return None if text is None else log_format.apply(text, level, is_log_line=is_log_line(event, text))
+    return None if text is None else log_format.apply(text, level, is_log_line=event in LOG_EVENTS and not is_reply)
 
 
 def report_fatal_error(message: str, exit_code: int, *, printed: str) -> None:

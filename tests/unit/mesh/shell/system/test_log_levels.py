@@ -1,7 +1,8 @@
 import pytest
 
-from mesh.shell.system.log_format import LogFormat
-from mesh.shell.system.log_levels import Level, event_level, is_log_line
+from mesh.shell.system.log_format import PROCESS_LOG, LogFormat
+from mesh.shell.system.log_levels import Level, event_level
+from mesh.shell.system.output import Output
 
 
 @pytest.mark.parametrize(
@@ -10,8 +11,8 @@ from mesh.shell.system.log_levels import Level, event_level, is_log_line
         ("green", {}, "info"),
         ("note", {}, "warning"),
         ("note", {"level": Level.INFO}, "info"),
-        ("standby", {"reason": "process 7 on ledger-1 is active"}, "info"),
-        ("standby", {"reason": "the connection was lost"}, "warning"),
+        ("standby", {"reason": "process 7 on ledger-1 is active", "level": Level.INFO}, "info"),
+        ("standby", {"reason": "the connection was lost", "level": Level.WARNING}, "warning"),
         ("conflict", {}, "warning"),
         ("revoked", {"own": False}, "warning"),
         ("revoked", {"own": True}, "error"),
@@ -27,9 +28,15 @@ def test_level_follows_the_event_and_its_fields(event, fields, level):
     assert event_level(event, fields) == level
 
 
-def test_replies_of_a_register_are_not_log_lines():
-    assert not is_log_line("green", "GREEN  sale") and not is_log_line("refused", "AMBER  unknown command")
-    assert is_log_line("refused", "the service refuses log 5f3a")
+def test_replies_of_a_register_are_not_log_lines(monkeypatch, capsys):
+    monkeypatch.setattr(PROCESS_LOG, "stdout", LogFormat.TIMESTAMPS)
+    output = Output(as_json=False)
+    output.emit("green", "GREEN  sale")
+    output.reply("refused", "AMBER  unknown command")
+    output.emit("refused", "the service refuses log 5f3a")
+    *replies, logged = capsys.readouterr().out.splitlines()
+    assert replies == ["GREEN  sale", "AMBER  unknown command"]
+    assert logged.endswith("Z WARNING the service refuses log 5f3a")
 
 
 def test_each_line_of_a_message_gets_the_prefix():
