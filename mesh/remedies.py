@@ -79,6 +79,16 @@ def remedies_in(message: str) -> list[Remedy]:
     return [part.remedy for part in parts_of(message) if isinstance(part, _PageWording)]
 
 
+class Caution(str):
+    """A line, or part of one, that the office's pages highlight. As with remedies, f-strings and `+` lose it."""
+
+    __slots__ = ()
+
+
+def is_caution(message: str) -> bool:
+    return any(isinstance(part, Caution) for part in parts_of(message))
+
+
 class Publish(Remedy):
     words, action = "venue publish", "sync with the devices"
 

@@ -92,7 +92,7 @@ class UpstreamManager:
         self._rules_versions: dict[SettlementAddress, int] = {}
         self._backends = backends
         self._notify = notify
-        self._ledger_error = _OPENING
+        self._ledger_error = ""
         self.senders: dict[SettlementAddress, Replicator] = {}
         self.endpoints: dict[BackendAddress, BackendEndpoint] = {}
         """Empty while the local ledger is closed."""
@@ -178,7 +178,8 @@ class UpstreamManager:
                 return UpstreamStatus(str(backend), not error, remaining, refused, error)
         # Without the local ledger, no money entry is known to be delivered.
         remaining = sum(branch.head.seq for branch in self.money_heads())
-        return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=self._ledger_error)
+        trouble = self._ledger_error or _OPENING
+        return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=trouble)
 
     def alerts(self) -> Iterator[Alert]:
         """Yield the backends' warnings for `status` and `doctor`."""
@@ -195,7 +196,7 @@ class UpstreamManager:
         for address in self._backends:
             name = to_health_text(address.authority) if isinstance(address, WebAddress) else "PostgreSQL"
             workers = self._workers_of(address)
-            if any(worker.is_down for worker in workers) or (not workers and self._ledger_error != _OPENING):
+            if any(worker.is_down for worker in workers) or (not workers and self._ledger_error):
                 yield Fault(FaultCode.BACKEND_DOWN, 0, name)
             if any(worker.warning for worker in workers):
                 yield Fault(FaultCode.BACKEND_WARNING, 0, name)

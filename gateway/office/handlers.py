@@ -18,6 +18,7 @@ from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.messages import capitalise, with_full_stop
 from mesh.office.spreadsheets.workbook import is_workbook
 from mesh.payments.formatting.labels import format_local_minute
+from mesh.remedies import is_caution
 from mesh.web.templates import render_template
 
 
@@ -108,8 +109,8 @@ class Submission:
     def progress(self, done: int, total: int) -> None:
         self.status.update(done, total)
 
-    def sync(self) -> tuple[str, ...]:
-        """Sync with every reachable device now, and return their names."""
+    def sync(self) -> tuple[int, bool]:
+        """Sync now. Return the number of devices reached, and whether the ledger was."""
         return self.office.sync.sync_now()
 
     def confirm(self, template: str, /, *, button: str = "Confirm", **context: object) -> None:
@@ -159,6 +160,7 @@ def render(office: Office, template: str, context: Mapping[str, object]) -> str:
         "money": None if config is None else config.currency.format,
         "clock": format_local_minute,
         "with_buttons": with_buttons,
+        "is_caution": is_caution,
         "sentence": lambda text: capitalise(text if text.endswith("?") else with_full_stop(text)),
     }
     return render_template(__package__, template, **{**shared, **context})

@@ -20,7 +20,7 @@ from gateway.office.confirmations import ListConfirmations
 from gateway.office.progress import describe_failure
 from mesh.core.log_flags import is_decision_log
 from mesh.errors import LocalError
-from mesh.office.ledger_link import THE_LEDGER, sync_after_round
+from mesh.office.ledger_link import sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import recover_registry
 from mesh.office.venue import build_bootstrap
@@ -57,8 +57,7 @@ class BackgroundSync:
         self.state = "Starting"
         self.synced_at: float | None = None
         """When the office last had all entries of a connected device or the ledger, in Unix seconds."""
-        self.reached: tuple[str, ...] = ()
-        """The devices that confirmed the last publishing round."""
+        self._reached = (0, False)
         self.confirmations = ListConfirmations(self._directory)
         self._saved_at = self._republish_at = 0.0
         self._published: object = None
@@ -79,8 +78,8 @@ class BackgroundSync:
         finally:
             self._is_paused = False
 
-    def sync_now(self) -> tuple[str, ...]:
-        """Block until a new publishing round has ended, and return the names of the devices that it reached."""
+    def sync_now(self) -> tuple[int, bool]:
+        """Wait for a new publishing round. Return how many devices it reached, and whether it reached the ledger."""
         was_paused, self._is_paused = self._is_paused, False
         self._round_wanted = finished = threading.Event()
         try:
@@ -88,7 +87,7 @@ class BackgroundSync:
                 raise LocalError(f"the office could not sync ({self.state}). Try again")
         finally:
             self._is_paused = was_paused
-        return self.reached
+        return self._reached
 
     async def run(self) -> NoReturn:
         while True:
@@ -197,8 +196,7 @@ class BackgroundSync:
         self._republish_at = time.monotonic() + REPUBLISH_S
         recover_registry(self._venue, device, has_synced=publishing.was_in_sync or has_ledger)
         self._discovered = set(publishing.discovered)
-        self._published, self.reached = heads, tuple(sorted(one.name for one in publishing.reached.values()))
-        self.reached += (THE_LEDGER,) if has_ledger else ()
+        self._published, self._reached = heads, (len(publishing.reached), has_ledger)
         if network.settings != self._settings:
             network.settings = self._settings
             await network.move(device.node.zone)

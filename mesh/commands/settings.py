@@ -95,7 +95,7 @@ def settings_command(directory: Path, in_json: bool) -> None:
         for spec in settings.SETTING_SPECS
     ]
     if in_json:
-        document = {spec.key: {"value": value, "from": source} for spec, value, source in rows}
+        document = {spec.key: {"value": value, "from": source or _NOT_SET} for spec, value, source in rows}
         for key, problem in problems.items():
             document[key]["problem"] = problem
         echo(json.dumps(document))
@@ -104,7 +104,7 @@ def settings_command(directory: Path, in_json: bool) -> None:
         for spec, value, source in rows:
             text = "-" if value is None else printable(json.dumps(value, ensure_ascii=False))
             text += " (INVALID)" if spec.key in problems else ""
-            table.append((spec.key, text, "default" if source == _NOT_SET else source, spec.description))
+            table.append((spec.key, text, source or "default", spec.description))
         echo_lines(format_table(table))
         echo(f"Files: {directory / 'device.toml'}, {settings.machine_file()}")
         echo_lines(f"Invalid setting '{key}': {printable(problem)}" for key, problem in problems.items())
@@ -113,7 +113,7 @@ def settings_command(directory: Path, in_json: bool) -> None:
 
 
 def _resolve(spec: settings.SettingSpec, loaded: settings.DeviceSettings) -> tuple[settings.SettingValue | None, str]:
-    """Return a setting's value, with secrets redacted, and its source."""
+    """Return a setting's value, with secrets redacted, and its source, which is empty if it is not set."""
     value, hide = loaded.value(spec.key), redact_address if spec.key in {"upstream", "ledger"} else redact
     if isinstance(value, str):
         value = hide(value)
@@ -123,4 +123,4 @@ def _resolve(spec: settings.SettingSpec, loaded: settings.DeviceSettings) -> tup
         return value, spec.variable
     if value is not None:
         return value, str(loaded.sources[spec.key])
-    return None, _NOT_SET
+    return None, ""

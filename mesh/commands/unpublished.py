@@ -37,7 +37,7 @@ class ChangeTracker:
     def reset(self, *, is_pending: bool) -> None:
         self._heads, self._is_pending = _read_heads(self._venue), is_pending
 
-    def advice(self, problem: str = NOT_PUBLISHED, subject: str = "change") -> str:
+    def advice(self, problem: str = "", subject: str = "change") -> str:
         publish, starter = (office_command(self._venue, "venue", name) for name in ("publish", "starter"))
         if not has_devices(self._venue):
             return f"{NOT_PUBLISHED}. No device is enrolled: each gets the {subject} when it joins."
@@ -46,9 +46,9 @@ class ChangeTracker:
         if is_shared(self._venue / MANAGER_DIRECTORY):
             step = "'tapmesh office' is running, and publishes by itself to every device that it reaches."
         else:
-            step = f"Run: {publish}" if problem == NOT_PUBLISHED else f"On the devices' network, run: {publish}"
-        by_file = "" if problem == NOT_PUBLISHED else f"\nOr publish by file: {starter} --out update.starter"
-        return f"{problem}. {step}{by_file}"
+            step = f"On the devices' network, run: {publish}" if problem else f"Run: {publish}"
+        by_file = f"\nOr publish by file: {starter} --out update.starter" if problem else ""
+        return f"{problem or NOT_PUBLISHED}. {step}{by_file}"
 
 
 def track_changes(context: click.Context, venue: Path) -> None:
@@ -75,8 +75,8 @@ def tracking_sync(has_reached: Callable[[], bool]) -> Iterator[None]:
         tracker.reset(is_pending=had_changes and not has_reached())
 
 
-def report_unpublished(venue: Path, problem: str = NOT_PUBLISHED, *, subject: str = "change") -> None:
-    """Say now that something is unpublished, and how to publish it. `problem` is a sentence without its full stop."""
+def report_unpublished(venue: Path, problem: str = "", *, subject: str = "change") -> None:
+    """Say now that something is unpublished, and how to publish it. `problem` says why an attempt failed, if any."""
     tracker = _current_tracker() or ChangeTracker(venue)
     print_notice(tracker.advice(problem, subject))
     tracker.reset(is_pending=False)

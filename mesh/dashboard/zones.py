@@ -36,7 +36,7 @@ def group_by_zone(report: NightReport) -> list[Zone]:
     zones: dict[str, Zone] = {}
 
     def zone(name: str | None) -> Zone:
-        return zones.setdefault(name or UNKNOWN_ZONE, Zone(name or UNKNOWN_ZONE))
+        return zones.setdefault(name or "", Zone(name or UNKNOWN_ZONE))
 
     for device in sorted(report.devices, key=lambda device: natural_order(device.name)):
         zone(device.presence.zone).devices.append(device)
@@ -44,7 +44,7 @@ def group_by_zone(report: NightReport) -> list[Zone]:
         zone(gateway.presence.zone).gateways.append(gateway)
     for courier in sorted(report.couriers, key=lambda courier: -courier.seen_ms):
         zone(courier.zone).couriers.append(courier)
-    return sorted(zones.values(), key=lambda zone: (zone.name == UNKNOWN_ZONE, natural_order(zone.name)))
+    return [zones[name] for name in sorted(zones, key=lambda name: (not name, natural_order(name)))]
 
 
 def lamp(device: SellingDevice) -> str:

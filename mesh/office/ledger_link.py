@@ -9,8 +9,6 @@ import trio
 
 from mesh.office.publishing import PublishingRound
 
-THE_LEDGER: Final = "the ledger"
-"""The ledger's name in a list of what a sync has reached."""
 _ON_SITE_WAIT_S: Final = 5.0
 
 

@@ -12,6 +12,7 @@ from mesh.payments.views.config.automerge_document import NO_FISCAL
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import SETTINGS
+from mesh.remedies import Caution
 
 
 class BadSellerDetails(LocalError):
@@ -49,7 +50,7 @@ def vat_number_warning(number: str | None) -> str | None:
     from mesh.office.vat_number import looks_mistyped  # noqa: PLC0415 - stdnum is slow to import
 
     if looks_mistyped(number):
-        return f"WARNING: the VAT number {number} fails its country's check, so it may be mistyped."
+        return Caution(f"WARNING: the VAT number {number} fails its country's check, so it may be mistyped.")
     return None
 
 

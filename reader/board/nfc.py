@@ -21,7 +21,7 @@ from nfc.clf.device import usb_device_map
 
 from reader.board.machine import BoardError, Machine
 from reader.board.pi_uart import PiBoot
-from reader.chips.link import NOTHING_CHARGED, BadDevicePath
+from reader.chips.link import BadDevicePath
 from reader.chips.opening import FIRST_BAUD
 from reader.chips.profile import NoReaderDevice
 from reader.chips.radio import NO_DEVICE, open_hardware
@@ -56,7 +56,7 @@ def check_path(machine: Machine, path: str) -> None:
         with machine.as_service_user():
             open_hardware(path).close()
     except BadDevicePath as error:
-        raise BoardError(f"{str(error).removesuffix(NOTHING_CHARGED)}. Nothing was changed") from error
+        raise BoardError(f"{error.problem}. Nothing was changed") from error
     except NoReaderDevice:
         pass
 
@@ -76,7 +76,7 @@ def detect(machine: Machine, printer: str | None) -> Detection:
                 open_hardware(path).close()
         except NoReaderDevice as error:
             if path != "pcsc" or has_pcsc_reader:
-                problems.append(f"{path}: {str(error).removesuffix(NOTHING_CHARGED).replace('--device', '--nfc')}")
+                problems.append(f"{path}: {error.problem.replace('--device', '--nfc')}")
         else:
             return Detection(path)
     taken = _ports_in_use(machine) | ({machine.path(printer).resolve()} if printer else set())

@@ -12,8 +12,6 @@ from reader.chips.profile import Antenna, ChipProfile, DetectedChip, NoReaderDev
 
 RANDOM_UID: Final = 0x08
 """First byte of a randomised 4-byte uid (ISO/IEC 14443-3, 6.5.4)."""
-NOTHING_CHARGED: Final = ". Nothing was charged"
-"""Ends the message of a failure to open an NFC reader."""
 
 
 class BadDevicePath(NoReaderDevice):

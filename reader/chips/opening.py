@@ -28,7 +28,7 @@ import nfc.clf.transport
 import serial
 import usb1
 
-from reader.chips.link import NOTHING_CHARGED, BadDevicePath
+from reader.chips.link import BadDevicePath
 from reader.chips.profile import NoReaderDevice
 
 FIRST_BAUD: Final = 115_200
@@ -71,7 +71,7 @@ def open_frontend(path: str) -> Any:
         code = error.errno if isinstance(error, OSError) else None
         explanation = _explain_usb_error(code, error) if kind == "usb" else _explain_serial_error(path, code, error)
         is_malformed = kind == "tty" and code == errno.EINVAL
-        raise (BadDevicePath if is_malformed else NoReaderDevice)(explanation + NOTHING_CHARGED) from error
+        raise (BadDevicePath if is_malformed else NoReaderDevice)(explanation, is_opening=True) from error
 
 
 def transport_of(path: str) -> str:
@@ -79,8 +79,8 @@ def transport_of(path: str) -> str:
     kind = path.split(":", maxsplit=1)[0]
     if kind not in {"usb", "tty"}:
         raise BadDevicePath(
-            f"invalid NFC reader path '{path}': use 'usb', or '{EXAMPLE_SERIAL_PATH}' for a serial reader, or 'pcsc'"
-            f"{NOTHING_CHARGED}"
+            f"invalid NFC reader path '{path}': use 'usb', or '{EXAMPLE_SERIAL_PATH}' for a serial reader, or 'pcsc'",
+            is_opening=True,
         )
     return kind
 

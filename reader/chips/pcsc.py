@@ -14,7 +14,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Final
 
 from mesh.messages import _
-from reader.chips.link import NOTHING_CHARGED, ChipLink, open_driver, stable_uid
+from reader.chips.link import ChipLink, open_driver, stable_uid
 from reader.chips.opening import setup_command
 from reader.chips.pcsc_library import Code, Connection, Context, PcscError, SlotState
 from reader.chips.pcsc_readers import (
@@ -61,7 +61,7 @@ class PcscAntenna:
                 self.model = choose_reader(self._context.reader_names(), wanted)
                 resources.enter_context(_claim(self.model))
             except (OSError, PcscError, NoReaderDevice) as error:
-                raise NoReaderDevice(_explain(error) + NOTHING_CHARGED) from error
+                raise NoReaderDevice(_explain(error), is_opening=True) from error
             self.warnings = self._configure()
             self._resources = resources.pop_all()
 

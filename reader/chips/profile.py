@@ -9,12 +9,18 @@ from typing import Any, Final, Protocol
 from mesh.errors import LocalError, PeerError
 from mesh.messages import _
 from mesh.payments.formats.chip_keys import ChipKeys
+from mesh.redaction import redact
 
 READ_LOCKED: Final = _("use another wristband: this one is locked and cannot be read")
 
 
 class NoReaderDevice(LocalError):
     """The NFC reader is missing, inaccessible or no longer responding."""
+
+    def __init__(self, problem: str = "", *, is_opening: bool = False) -> None:
+        super().__init__(f"{problem}. Nothing was charged" if is_opening else problem)
+        self.problem = redact(problem)
+        """The cause and remedy, without a statement about money."""
 
 
 class ChipLost(PeerError):

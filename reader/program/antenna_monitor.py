@@ -10,7 +10,6 @@ import trio
 from mesh.payments.entries.health import Fault, FaultCode
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.runtime import Runtime
-from reader.chips.link import NOTHING_CHARGED
 from reader.chips.profile import Antenna, NoReaderDevice
 
 RETRY_S: Final = 1.0
@@ -30,7 +29,7 @@ class AntennaMonitor:
 
     def report_loss(self, error: NoReaderDevice) -> None:
         # A tap may have been interrupted, so whether anything was charged is not known here.
-        self.problem = str(error).removesuffix(NOTHING_CHARGED)
+        self.problem = error.problem
         self._lost.set()
 
     async def run(self, on_change: Callable[[str | None], None]) -> NoReturn:

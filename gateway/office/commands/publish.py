@@ -22,7 +22,7 @@ from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
-from mesh.office.ledger_link import THE_LEDGER, LedgerLink, sync_after_round
+from mesh.office.ledger_link import LedgerLink, sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
 from mesh.office.venue import build_bootstrap, read_config
@@ -53,7 +53,8 @@ class Publication:
 
     venue: Path
     reached: list[str] = field(default_factory=list)
-    """Names of devices that confirmed holding the manager's entries, and `THE_LEDGER` if it did."""
+    """Names of devices that confirmed holding the manager's entries, and "the ledger" if it did."""
+    has_ledger: bool = False
     warnings: list[str] = field(default_factory=list)
     recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
     ledger: str | None = None
@@ -62,7 +63,7 @@ class Publication:
 
     @property
     def summary(self) -> str:
-        if self.reached == [THE_LEDGER]:
+        if self.has_ledger and len(self.reached) == 1:
             return (
                 "Published to the ledger only. Upgraded devices with an uplink download the changes and pass them on."
             )
@@ -74,7 +75,6 @@ class Publication:
         retired = open_authority(self.venue / AUTHORITY_DIRECTORY).released()
         publishing = PublishingRound(program.device, program.network, retired)
         link: LedgerLink | None = None
-        has_ledger = False
         async with trio.open_nursery() as nursery:
 
             async def until_stopped() -> None:
@@ -88,17 +88,18 @@ class Publication:
                 nursery.start_soon(CatchUpReporter(program.device, program.output).run, lambda: None)
             if link is None or program.options.mdns or program.options.peers:
                 await publishing.run()
-            has_ledger = link is not None and await sync_after_round(link, publishing)
+            self.has_ledger = link is not None and await sync_after_round(link, publishing)
             # Otherwise the next command, perhaps an urgent revocation, would have to fold the download again.
             await program.device.checkpoints.wait_until_saved()
             nursery.cancel_scope.cancel()
         self.reached = sorted(device.name for device in publishing.reached.values())
-        if has_ledger:
-            self.reached.append(THE_LEDGER)
+        if self.has_ledger:
+            self.reached.append("the ledger")
         elif link is not None:
             self.ledger_warning = f"Not synced with the ledger: {link.problem or 'it did not respond in time'}."
             self.warnings.append(self.ledger_warning)
-        self.recovery = recover_registry(self.venue, program.device, has_synced=publishing.was_in_sync or has_ledger)
+        has_synced = publishing.was_in_sync or self.has_ledger
+        self.recovery = recover_registry(self.venue, program.device, has_synced=has_synced)
         if (config := view.document()) is not None:
             self.warnings += unknown_zone_lines(publishing, config.zones)
         self.warnings += unreached_lines(publishing)

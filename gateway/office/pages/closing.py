@@ -27,6 +27,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState, NightReport, Severity
+from mesh.remedies import Caution
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.runtime import unix_ms
 
@@ -119,10 +120,11 @@ def archive(form: Submission) -> Done:
             review=review,
             on_progress=form.progress,
         )
+    untrusted = archived.checked.untrusted
     return Done(
         f"Wrote {archived.path}, with {archived.checked.entries:,} entries. Keep a copy on another disk.",
         *(f"Missing: {line}" for line in missing_lines(archived.checked.report)),
-        *(f"Warning: a log of {name} has a fork or an invalid signature." for name in archived.checked.untrusted),
+        *(Caution(f"Warning: a log of {name} has a fork or an invalid signature.") for name in untrusted),
         links={f"Download {archived.path.name}": download_address(archived.path)},
     )
 

@@ -22,7 +22,6 @@ from mesh.core.device_name import matches_search
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, STAFF_CSV_BYTES_MAX, STOCK_CSV_BYTES_MAX
-from mesh.office.ledger_link import THE_LEDGER
 from mesh.office.list_import import (
     DeliveryPreview,
     ListSource,
@@ -190,11 +189,10 @@ def deliver_stock(form: Submission) -> Done:
 
 @routes.action("/publish", "Syncing with all devices")
 def publish(form: Submission) -> Done:
-    reached = form.sync()
-    if not reached:
+    devices, has_ledger = form.sync()
+    if not (devices or has_ledger):
         raise LocalError("no device was reached. Check that this computer is on the devices' network")
-    devices = format_count(sum(name != THE_LEDGER for name in reached), "device")
-    return Done(f"Synced with {devices}{' and the ledger' if THE_LEDGER in reached else ''}.")
+    return Done(f"Synced with {format_count(devices, 'device')}{' and the ledger' if has_ledger else ''}.")
 
 
 def _version(published: Catalogue | StaffList | None) -> str:

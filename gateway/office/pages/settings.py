@@ -29,7 +29,7 @@ from mesh.payments.views.config.seller import missing_seller_warning
 from mesh.payments.views.config.setting_types import Setting
 from mesh.payments.views.config.settings import settings_in
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.remedies import advise
+from mesh.remedies import Caution, advise
 
 _RATE_PARTS: Final = ("velocity_taps", "velocity_minutes")
 _SAVED: Final = "Saved. The Lists page shows which bars have the new settings."
@@ -179,7 +179,7 @@ def _apply(form: Submission, change: SettingsChange) -> Done:
     if "vat_number" in change.typed and (warning := vat_number_warning(result.config.vat_number)):
         lines.append(warning)
     if warning := missing_seller_warning(result.config):
-        lines.append(advise("WARNING: ", warning, "."))
+        lines.append(advise(Caution("WARNING: "), warning, "."))
     return Done(*lines, _SAVED if result.has_changed else "The settings are unchanged.")
 
 
@@ -198,7 +198,7 @@ def change_keys(form: Submission) -> Done:
             "rotate_preview.html", button="Rotate the key", status=trio.run(key_rollout.read_key_status, venue)
         )
         advance, pending = partial(key_rollout.rotate, venue), "The new key is not active yet"
-    step = key_rollout.roll_out(venue, advance, lambda: bool(form.sync()))
+    step = key_rollout.roll_out(venue, advance, lambda: any(form.sync()))
     if not step.is_complete:
         raise LocalError(describe_waiting(step.status, pending))
     summary = f"Keyed wristbands: {describe_setting(step.status.settings)}."

@@ -17,7 +17,7 @@ from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk
-from mesh.remedies import ChangeLimits, ShowCase, advise
+from mesh.remedies import Caution, ChangeLimits, ShowCase, advise
 
 _Money: TypeAlias = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3
@@ -299,7 +299,9 @@ def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> 
 
 def _outdated_lines(devices: Sequence[str]) -> Iterator[str]:
     if devices:
-        yield f"WARNING: these devices may ignore this decision until their software is updated: {', '.join(devices)}"
+        yield Caution(
+            f"WARNING: these devices may ignore this decision until their software is updated: {', '.join(devices)}"
+        )
 
 
 def _next_step(case: DoubleSpendCase, action: CaseAction, balance_minor: int, money: _Money) -> str:

@@ -21,7 +21,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.remedies import FetchClaims, advise
+from mesh.remedies import Caution, FetchClaims, advise
 
 CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
 _CONTACT_COLUMNS: Final = ("claim", "wristband", "email", "account_holder", "amount", "currency", "reason")
@@ -47,7 +47,7 @@ def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
         yield f"Not paid again, because the transfer was returned: {count:,}. Correct the row, or raise its 'attempt'."
     if paid := imported.already_paid:
         numbers = ", ".join(map(wristband_number, paid[:_ROWS_SHOWN_MAX])) + ", ..." * (len(paid) > _ROWS_SHOWN_MAX)
-        yield f"WARNING: already paid out for another claim, and not paid again: {numbers}."
+        yield Caution(f"WARNING: already paid out for another claim, and not paid again: {numbers}.")
 
 
 def import_table(imported: Imported) -> list[Sequence[str]]:
@@ -67,9 +67,13 @@ def code_import_lines(result: CodeImport, *, dry_run: bool) -> Iterator[str]:
     new = format_count(result.new, "new code")
     yield f"{verb} {new}; already imported: {result.known:,}; in all: {result.total:,}."
     if result.replaced:
-        yield f"WARNING: earlier codes that stop working, because this list contradicts them: {result.replaced:,}."
+        yield Caution(
+            f"WARNING: earlier codes that stop working, because this list contradicts them: {result.replaced:,}."
+        )
     if result.page_had_others:
-        yield "WARNING: the page had codes from another copy of the office. Import every list that this one lacks."
+        yield Caution(
+            "WARNING: the page had codes from another copy of the office. Import every list that this one lacks."
+        )
     if result.unsent:
         yield advise(
             f"The codes open nothing yet: {result.unsent}. Once the page runs, ", FetchClaims(), " to send them."

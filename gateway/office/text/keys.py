@@ -12,7 +12,7 @@ from mesh.office.key_rollout import KeyHolder, KeyStatus, Readiness
 from mesh.payments.formats.chip_keys import LAST_GENERATION
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.remedies import Retire, Revoke, RotateKey, advise, option
+from mesh.remedies import Caution, Retire, Revoke, RotateKey, advise, option
 
 _READINESS: Final = {
     Readiness.READY: "ready",
@@ -64,15 +64,17 @@ def describe_waiting(status: KeyStatus, verdict: str) -> str:
 
 def key_warnings(status: KeyStatus, venue: Path) -> list[str]:
     """Return paragraphs on what revoked devices can still do with their wristband keys, and what to do about it."""
-    settings, warnings = status.settings, []
+    settings, warnings = status.settings, list[str]()
     if status.stolen_tills:
         warnings.append(
-            f"WARNING: all five wristband keys were sent to {_names(status.stolen_tills)} (revoked).\n"
-            "  A thief can read, copy, roll back, erase or lock any keyed wristband within reach, until the event\n"
-            f"  ends. No rotation prevents that. {_STILL_APPLIES}"
+            Caution(
+                f"WARNING: all five wristband keys were sent to {_names(status.stolen_tills)} (revoked).\n"
+                "  A thief can read, copy, roll back, erase or lock any keyed wristband within reach, until the event\n"
+                f"  ends. No rotation prevents that. {_STILL_APPLIES}"
+            )
         )
     if status.stolen_readers:
-        risk = (
+        risk = Caution(
             f"WARNING: key generation {settings.distributed} was sent to {_names(status.stolen_readers)} (revoked).\n"
             "  A thief can read, copy, roll back, erase or lock keyed wristbands within reach.\n  "
         )

@@ -23,7 +23,17 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.remedies import BackUp, CancelRun, ChargeDuplicates, ListCases, ListClaims, SettleMissingTaps, advise, option
+from mesh.remedies import (
+    BackUp,
+    CancelRun,
+    Caution,
+    ChargeDuplicates,
+    ListCases,
+    ListClaims,
+    SettleMissingTaps,
+    advise,
+    option,
+)
 
 Document = dict[str, Any]
 
@@ -188,7 +198,9 @@ def _run_export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
         totals = format_section(title, totals_lines(amounts, result.currency))
     lines = [f"Wrote {path}" for path in paths] or ["There are no transfers, so there is no file for the bank."]
     if paths and result.is_repeat:
-        lines.append("WARNING: this run was exported before. Submit these files only if your bank does not have them.")
+        lines.append(
+            Caution("WARNING: this run was exported before. Submit these files only if your bank does not have them.")
+        )
     if pending := run.in_state(PayoutState.PENDING):
         lines.append(f"Not in the files: {len(pending):,}. To pay them in a new run, first cancel run {run.name}.")
     return join_sections(totals, held_lines("Left out and cancelled", result.left_out, result.currency), lines)
@@ -201,7 +213,7 @@ def return_lines(reversal: Reversal) -> Iterator[str]:
     if known := len(reversal.payouts) - len(new):
         yield f"Already recorded: {known:,}."
     if names := ", ".join(map(short_id, reversal.whole_runs)):
-        yield (
+        yield Caution(
             f"WARNING: this is every transfer of run {names}. If the bank rejected the file, cancel it instead, so "
             "that nobody has to claim again. If the money has not come back, these guests can be paid twice."
         )

@@ -29,7 +29,7 @@ from mesh.payments.formatting.labels import (
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
-from mesh.remedies import ListCases, Publish, advise, option
+from mesh.remedies import Caution, ListCases, Publish, advise, option
 
 _Money: TypeAlias = Callable[[int], str]
 _ROWS_AROUND: Final = 10
@@ -107,7 +107,7 @@ def preview_lines(preview: RevocationPreview) -> Iterator[str]:
             yield from _decline_lines(record)
     else:
         yield f"The cutoff for {describe_device(record.device)} stays as it is."
-    yield from (advise("WARNING: ", line) for line in _warnings(preview.plan))
+    yield from (advise(Caution("WARNING: "), line) for line in _warnings(preview.plan))
 
 
 def _decline_lines(record: DeviceRecord) -> Iterator[str]:
@@ -132,7 +132,7 @@ def found_lines(*, is_back: bool) -> Iterator[str]:
         return
     yield "Readers will stop limiting the wristbands that its keys may have written."
     yield "It stays revoked. For its unsynced sales to count, load its disk and change the cutoff."
-    yield "WARNING: if anyone has used it or copied its disk, bars will accept their forged balances."
+    yield Caution("WARNING: if anyone has used it or copied its disk, bars will accept their forged balances.")
 
 
 def _cutoff_lines(preview: RevocationPreview, money: _Money) -> Iterator[str]:

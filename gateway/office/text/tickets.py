@@ -16,7 +16,7 @@ from mesh.payments.formats.ticket_code import ticket_number
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.remedies import ChargeDuplicates, advise, option
+from mesh.remedies import Caution, ChargeDuplicates, advise, option
 
 _ROWS_MAX: Final = 50
 _TALLIES: Final = {
@@ -44,9 +44,9 @@ def plan_notes(plan: ImportPlan) -> Iterator[str]:
         yield advise("If this list is complete, and the absent credit was cancelled, ", WITHDRAW_ABSENT, ".")
     if plan.restored.tickets:
         amount = plan.currency.format(plan.restored.amount_minor)
-        yield f"Warning: {amount} of the credit to add was withdrawn earlier. Is this the newest export?"
+        yield Caution(f"Warning: {amount} of the credit to add was withdrawn earlier. Is this the newest export?")
     if plan.cancelled:
-        yield "Warning: credit that is already loaded stays on its wristband. Do not refund it in the shop."
+        yield Caution("Warning: credit that is already loaded stays on its wristband. Do not refund it in the shop.")
 
 
 def absent_text(plan: ImportPlan) -> Iterator[str]:
@@ -118,7 +118,9 @@ def books_tables(books: TicketBooks) -> Iterator[Table]:
 def books_notes(books: TicketBooks) -> Iterator[str]:
     money = books.currency.format
     if not books.loading_tills:
-        yield "Warning: no till may load credit. Enrol one, or check the setting 'Tills that load ticket credit'."
+        yield Caution(
+            "Warning: no till may load credit. Enrol one, or check the setting 'Tills that load ticket credit'."
+        )
     else:
         yield f"Credit is loaded at: {', '.join(books.loading_tills)}."
     if books.outdated_tills:
@@ -126,21 +128,21 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
     elif books.loading_tills:
         yield "Every till has the whole list."
     if unsafe_minor := books.total(Fate.WITHDRAWN, is_safe=False):
-        yield f"Do not refund {money(unsafe_minor)} of the withdrawn credit yet: it may still be loaded."
+        yield Caution(f"Do not refund {money(unsafe_minor)} of the withdrawn credit yet: it may still be loaded.")
     elif books.total(Fate.WITHDRAWN):
         yield "Every withdrawal has reached every till, and is safe to refund in the shop."
     if unsafe := {one.obstacle for one in books.items if one.fate is Fate.NEVER_LOADED and one.obstacle}:
         amount = money(books.total(Fate.NEVER_LOADED, is_safe=False))
-        yield f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}."
+        yield Caution(f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}.")
     if books.total(Fate.NEVER_LOADED, is_safe=True):
         yield "Before you refund, switch off any till that is offline: it may not know that the event has ended."
     if books.lacks_orders:
-        yield "Warning: this office does not know the orders of some tickets. Import a complete export again."
+        yield Caution("Warning: this office does not know the orders of some tickets. Import a complete export again.")
     if books.unlisted_minor:
-        yield f"Warning: tills have loaded a further {money(books.unlisted_minor)} that no trusted import has."
+        yield Caution(f"Warning: tills have loaded a further {money(books.unlisted_minor)} that no trusted import has.")
     if books.unidentified_minor:
         amount = money(books.unidentified_minor)
-        yield (
+        yield Caution(
             f"Warning: {amount} of top-ups was posted without entries, and may be ticket credit. "
             "Up to that much is wrongly listed as never loaded, or was loaded twice unnoticed."
         )

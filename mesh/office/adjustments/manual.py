@@ -20,7 +20,7 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
-from mesh.remedies import SettleMissingTaps, ShowCase, option
+from mesh.remedies import Caution, SettleMissingTaps, ShowCase, option
 
 _REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 
@@ -136,7 +136,7 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
     remarks = [HOLD_TEXTS[hold] for hold in payable.holds] + ["the wristband was replaced"] * payable.is_replaced
     if payable.amount_minor + change_minor < 0:
         raise CannotAdjust("; ".join([f"wristband {number} has only {balance}", *remarks]), ". Nothing was changed")
-    return [f"Before this, wristband {number} has {balance}.", *(f"Warning: {remark}." for remark in remarks)]
+    return [f"Before this, wristband {number} has {balance}.", *(Caution(f"Warning: {remark}.") for remark in remarks)]
 
 
 def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:

@@ -28,7 +28,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.view import TicketsView
-from mesh.remedies import Refusal, UseNewestRules, option
+from mesh.remedies import Caution, Refusal, UseNewestRules, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _Value = TypeVar("_Value")
@@ -146,7 +146,7 @@ def plan_import(
     for ticket in absent:
         comparison.compare(published[ticket], ListedCredit(Place("", "")), has_statuses=True)
     if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):
-        notes.append("Warning: this list brings back codes that were replaced. Is this the newest export?")
+        notes.append(Caution("Warning: this list brings back codes that were replaced. Is this the newest export?"))
     if above := sum(credit.paid_minor > config.caps.top_up_minor for credit in listed.values()):
         cap = config.currency.format(config.caps.top_up_minor)
         notes.append(f"Tickets with more than the top-up limit of {cap} need several scans: {above:,}.")
@@ -170,7 +170,7 @@ def _explain_dropped(products: Sequence[str], *, withdraw_absent: bool) -> str:
         cause = f"earlier imports counted {names} as credit. Choose that too"
         remedy = ". If it was a mistake, take a complete export and "
         raise Refusal(cause, remedy, WITHDRAW_ABSENT, ". Nothing was imported")
-    return f"Warning: {names} no longer counts as credit. That part of the withdrawal needs no refund."
+    return Caution(f"Warning: {names} no longer counts as credit. That part of the withdrawal needs no refund.")
 
 
 def _explain_unmatched(knows_orders: bool, *, withdraw_absent: bool) -> str:
@@ -179,7 +179,9 @@ def _explain_unmatched(knows_orders: bool, *, withdraw_absent: bool) -> str:
         cause = "this office does not know the orders of some absent tickets, so it cannot tell which have a new code"
         remedy = ". First import an earlier export that has them. Without one, take a complete export and "
         raise Refusal(cause, remedy, WITHDRAW_ABSENT, ". Nothing was imported")
-    return "Warning: this list has new tickets, and lacks earlier ones. If they are the same, their credit loads again."
+    return Caution(
+        "Warning: this list has new tickets, and lacks earlier ones. If they are the same, their credit loads again."
+    )
 
 
 def _identify_tickets(

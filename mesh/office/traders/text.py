@@ -30,7 +30,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
-from mesh.remedies import SettleMissingTaps, advise
+from mesh.remedies import Caution, SettleMissingTaps, advise
 from mesh.shell.system.output import Json
 
 
@@ -68,7 +68,7 @@ def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> 
         return []
     amount = currency.format(abs(due))
     owed = f"{trader.name} owed the organiser {amount}" if due < 0 else f"{amount} was due to {trader.name}"
-    return [f"Warning: by the statements so far, {owed}. Check the amount, and who paid whom."]
+    return [Caution(f"Warning: by the statements so far, {owed}. Check the amount, and who paid whom.")]
 
 
 def amount_fields(amounts: Amounts) -> dict[str, Json]:
@@ -243,10 +243,12 @@ def issue_lines(issues: Sequence[Issue]) -> Iterator[str]:
 
 
 def issue_warnings(issues: Sequence[Issue]) -> list[str]:
-    warnings = [f"Warning: {note}" for issue in issues for note in bar_notes(issue.statement.contents)]
+    warnings: list[str] = [
+        Caution(f"Warning: {note}") for issue in issues for note in bar_notes(issue.statement.contents)
+    ]
     if any(bar.is_given_up and bar.unposted_minor for issue in issues for bar in issue.statement.contents.bars):
         warnings.append(
-            advise("Warning: wristbands show taps of a lost device. To include them, ", SettleMissingTaps())
+            advise(Caution("Warning: wristbands show taps of a lost device. To include them, "), SettleMissingTaps())
         )
     return warnings
 

@@ -4,6 +4,7 @@ import shutil
 from contextlib import asynccontextmanager
 
 import pytest
+import trio
 
 from gateway.fiscal.exclusion import UNVERIFIED_SYSTEMS, exclude_other_machines
 from gateway.fiscal.outbox import FiscalSystem, open_outbox
@@ -12,17 +13,18 @@ from gateway.fiscal.state import Chain
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
+from mesh.shell.system.log_levels import Level
 
 
 @pytest.fixture
 def turn(tmp_path, database_address):
     @asynccontextmanager
-    async def hold(machine):
+    async def hold(machine, on_waiting=pytest.fail):
         connection = PostgresFiscalConnection(VenueDatabase(database_address, bytes(32)))
         (tmp_path / machine).mkdir(exist_ok=True)
         with open_outbox(tmp_path / machine) as outbox:
             outbox.keep_system(FiscalSystem("system", "Bar A", 0, "", Chain("system")))
-            async with exclude_other_machines(connection, outbox, pytest.fail, creates_ledger=True):
+            async with exclude_other_machines(connection, outbox, on_waiting, creates_ledger=True):
                 yield outbox
 
     return hold
@@ -53,3 +55,18 @@ async def test_no_request_is_sent_without_the_lease(turn, tmp_path):
         client = make_client_factory(outbox, "http://127.0.0.1:1", key).client()
     with pytest.raises(LedgerUnavailable, match="lease"):
         await client.get("/systems")
+
+
+@pytest.mark.full
+async def test_waiting_for_an_active_process_is_not_a_warning(turn):
+    levels = []
+
+    def on_waiting(reason, level):
+        levels.append(level)
+        waiting.cancel()
+
+    async with turn("a"):
+        with trio.CancelScope() as waiting:
+            async with turn("b", on_waiting):
+                pytest.fail("two machines hold the lease")
+    assert levels == [Level.INFO]

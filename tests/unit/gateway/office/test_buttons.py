@@ -16,7 +16,19 @@ from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.payments.views.night.remedies import Remedies, at_office
 from mesh.payments.views.night.report import Problem, Severity
-from mesh.remedies import CloseFor, EndEvent, Remedy, Revoke, WriteOff, advise, option
+from mesh.remedies import (
+    Caution,
+    CloseFor,
+    EndEvent,
+    Publish,
+    Remedy,
+    Revoke,
+    WriteOff,
+    advise,
+    is_caution,
+    option,
+    remedies_in,
+)
 from tests.support.paths import TREE
 
 
@@ -71,3 +83,10 @@ def test_json_has_the_sentence_with_the_command():
     problem = Problem("silent", Severity.BLOCKING, "Bar A", "", advise("Or ", at_office(WriteOff("Bar A", night=1))))
     stored = json.loads(json.dumps(asdict(problem)))
     assert stored["remedy"] == "Or run at the office: tapmesh night write-off 'Bar A' --night 1"
+
+
+def test_caution_is_recognised_by_its_type_and_keeps_its_buttons():
+    line = advise(Caution("Careful: "), Publish())
+    assert is_caution(line) and is_caution(Caution("Careful"))
+    assert remedies_in(line) == [Publish()]
+    assert not is_caution("Warning Bar is retired.")

@@ -16,7 +16,7 @@ async def test_each_cause_is_announced_once_per_loss(autojump_clock, nursery):
     async def in_thread(work):
         return work()
 
-    missing = NoReaderDevice("missing. Nothing was charged")
+    missing = NoReaderDevice("missing", is_opening=True)
     antenna, changes = Mock(poll=Mock(side_effect=[missing, missing, None, None])), []
     monitor = AntennaMonitor(antenna, SimpleNamespace(in_thread=in_thread))
     nursery.start_soon(monitor.run, changes.append)
