@@ -25,8 +25,8 @@ from mesh.payments.formatting.labels import format_entries
 from mesh.payments.service.bootstrap_import import submit_bootstrap
 from mesh.payments.service.entry_loader import LoadResult, load_entries
 from mesh.payments.storage.quarantine import QUARANTINED_NAME
-from mesh.payments.storage.read_only import STORE_FILES
 from mesh.payments.storage.salvage import LEDGER_FILE, is_database
+from mesh.payments.storage.stores import STORE_FILES
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import Identity, load_identity, read_device_certificates
 from mesh.shell.storage.bootstrap import import_bootstrap

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore
+from mesh.commands.inspection import raise_if_damaged
 from mesh.commands.options import EXISTING_DIRECTORY
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.text import format_count
@@ -55,11 +55,7 @@ def history_command(directory: Path, name: str | None, as_json: bool) -> None:
             echo(json.dumps(_history_fields(history)))
         else:
             echo_lines(history_lines(history))
-        if history.problems:
-            raise PartlyUnreadableStore(
-                f"{'; '.join(history.problems)}. The report covers only the readable entries. Keep a copy of these "
-                "files"
-            )
+        raise_if_damaged(history.problems)
 
 
 def history_lines(history: LostDeviceHistory) -> list[str]:

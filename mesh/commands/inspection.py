@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -23,8 +23,13 @@ class NoDirectory(LocalError):
     """The device directory was not given, does not exist or is inaccessible."""
 
 
-class PartlyUnreadableStore(StorageError):
-    """Part of a store could not be read, so the output is incomplete."""
+def raise_if_damaged(problems: Sequence[str]) -> None:
+    """End a command that has shown what it could read."""
+    if problems:
+        raise StorageError(
+            f"{'; '.join(problems)}. The output covers only the readable entries. Nothing was changed: keep a copy of "
+            "these files. Entries that were replicated can be recovered from other devices"
+        )
 
 
 def inspection_options(*, refresh: str, unit: str = "") -> Callable[[_Command], _Command]:

@@ -13,7 +13,6 @@ from typing import Final
 import click
 
 from mesh.commands.inspection import (
-    PartlyUnreadableStore,
     inspection_options,
     print_json,
     print_lines,
@@ -26,7 +25,8 @@ from mesh.core.kinds import Lane
 from mesh.errors import LocalError
 from mesh.payments.entries.latency import TAIL_QUANTILE, LatencyStats
 from mesh.payments.entries.latency_body import CAUSES, STAGES, Measure
-from mesh.payments.storage.read_only import inspect_directory
+from mesh.payments.storage.stored_state import StoredState
+from mesh.payments.storage.stores import open_stores, require_store
 from mesh.payments.views.monitoring.latency import LatencyView, ReaderLatency
 from mesh.shell.system.output import Json
 
@@ -117,19 +117,14 @@ class LatencyReport:
 
 
 def read_report(directory: Path, view: LatencyView) -> LatencyReport:
-    """Fold the stored telemetry logs into `view` and return a snapshot, or raise :class:`PartlyUnreadableStore`."""
-    inspector = inspect_directory(directory)
-    logs = inspector.logs()
-    trust = inspector.trust(logs, inspector.trust_evidence(logs))
-    for log in logs:
-        if log.genesis is not None and log.genesis.lane is Lane.TELEMETRY:
-            for batch in inspector.batches(log):
-                view.fold(batch, log.genesis)
-    if inspector.problems:
-        raise PartlyUnreadableStore(
-            f"{'; '.join(inspector.problems)}. Latency cannot be computed from this store. Run 'tapmesh log verify' "
-            "to check whether payments are affected"
-        )
+    """Fold the stored telemetry logs into `view` and return a snapshot, or raise `StoreDamaged`."""
+    require_store(directory)
+    with open_stores(directory) as stores:
+        state = StoredState.of_closes(stores)
+        for log_id, genesis in state.geneses.items():
+            for batch in state.batches(log_id) if genesis.lane is Lane.TELEMETRY else ():
+                view.fold(batch, genesis)
+    trust = state.views.trust
     return LatencyReport(view.venue(trust.counts), view.readers(trust.counts))
 
 

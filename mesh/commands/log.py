@@ -3,27 +3,42 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore
+from mesh.commands.inspection import raise_if_damaged
 from mesh.commands.options import FILE, existing_dir_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.progress import progress_bar
-from mesh.core.certificate import parse_venue_root
+from mesh.core.certificate import VenueRoot, parse_venue_root
+from mesh.core.chain import Genesis, parse_genesis, split_batch
+from mesh.core.entry import Entry, decode_entry
 from mesh.errors import PeerError, StorageError
 from mesh.payments.entries.definition import DisplayValue
 from mesh.payments.entries.table import entry_fields, kind_name
 from mesh.payments.formatting.labels import format_time
-from mesh.payments.storage.read_only import InspectedEntry, InspectedLog, StoreInspector, find_log, inspect_directory
+from mesh.payments.storage.stored_state import StoredState
+from mesh.payments.storage.stores import NotFoundInStore, Stores, read_surviving, require_store
 from mesh.payments.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
 from mesh.replication.trust import LogTrust
 from mesh.shell.identity.keys import read_certificate
+from mesh.shell.storage.store import StoredLog, forked_branches
 from mesh.shell.system.output import Json
 
 _JSON = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 _SEQ = click.IntRange(min=0)
+
+
+@dataclass(frozen=True, slots=True)
+class _ListedLog:
+    file: str
+    stored: StoredLog
+    genesis: Genesis
+    size_bytes: int
+    unverified: int
 
 
 @click.group()
@@ -37,18 +52,18 @@ def log() -> None:
 def ls(directory: Path, as_json: bool) -> None:
     """List the logs stored on a device, its own first."""
     with exit_on_error():
-        inspector = inspect_directory(directory)
-        logs = inspector.logs()
-        evidence = inspector.trust_evidence(logs)
-        untrusted, trust = evidence.untrusted_from, inspector.trust(logs, evidence)
-        for stored in logs:
-            log_trust = None if stored.genesis is None else trust.log_trust(stored.log_id)
-            fields = _log_fields(stored, untrusted.get(stored.log_id)) | _trust_fields(log_trust)
-            line = _log_line(stored, untrusted.get(stored.log_id)) + _trust_text(log_trust)
+        require_store(directory)
+        (logs, trust), damage = read_surviving(
+            directory, lambda stores: (list(_list_logs(stores)), StoredState.of_closes(stores).views.trust)
+        )
+        for listed in logs:
+            log_trust = trust.log_trust(listed.stored.log_id)
+            fields = _log_fields(listed, log_trust.contested_from) | _trust_fields(log_trust)
+            line = _log_line(listed, log_trust.contested_from) + _trust_text(log_trust)
             echo(json.dumps(fields) if as_json else line)
         if not as_json:
-            echo(f"{len(logs)} logs, {sum(stored.entries for stored in logs)} entries")
-        _raise_if_damaged(inspector)
+            echo(f"{len(logs)} logs, {sum(listed.stored.entries for listed in logs)} entries")
+        raise_if_damaged(damage)
 
 
 @log.command()
@@ -63,19 +78,36 @@ def show(log_id: str, directory: Path, first_seq: int, last_seq: int | None, as_
 
     LOG_ID may be a prefix of the id. Amounts are in minor currency units.
     """
+
+    def read(stores: Stores) -> tuple[VenueRoot, _ListedLog, list[tuple[int, int, bytes]]]:
+        selected = _find_log(stores, log_id)
+        entries = [
+            (row.branch, seq, data)
+            for row in stores.files[selected.file].stored_batches(selected.stored.log_id)
+            if first_seq <= row.last_seq and (last_seq is None or row.first_seq <= last_seq)
+            for seq, data in enumerate(split_batch(row.last_seq - row.first_seq + 1, row.blob), row.first_seq)
+            if first_seq <= seq and (last_seq is None or seq <= last_seq)
+        ]
+        return stores.root, selected, entries
+
     with exit_on_error():
-        inspector = inspect_directory(directory)
-        selected = find_log(inspector.logs(), log_id)
+        require_store(directory)
+        (root, selected, entries), damage = read_surviving(directory, read)
         if not (as_json or raw):
             echo(_log_line(selected, None))
-        for inspected in inspector.entries(selected, first_seq, last_seq):
-            if raw:
-                echo(inspected.data.hex())
-            elif as_json:
-                echo(json.dumps(_entry_fields(inspector, inspected)))
+        for branch, seq, data in entries:
+            position = f"{seq}" if branch == 0 else f"{seq} (branch {branch})"
+            try:
+                entry = decode_entry(data)
+            except PeerError as error:
+                damage.append(f"the entry at seq {seq} cannot be read: {error}")
+                fields = {"branch": branch, "seq": seq, "problem": str(error), "bytes": data.hex()}
+                text = json.dumps(fields) if as_json else f"{position}  CANNOT BE READ: {error}\n    {data.hex()}"
             else:
-                echo(_entry_lines(inspector, inspected))
-        _raise_if_damaged(inspector)
+                shown = entry_fields(entry, root)
+                text = json.dumps({"branch": branch, **shown}) if as_json else _entry_lines(position, entry, shown)
+            echo(data.hex() if raw else text)
+        raise_if_damaged(damage)
 
 
 @log.command()
@@ -116,16 +148,23 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
         echo(f"{report.entries} entries of {report.logs} logs verified: every signature, role and hash link is valid")
 
 
-def _raise_if_damaged(inspector: StoreInspector) -> None:
-    if inspector.problems:
-        raise PartlyUnreadableStore(
-            f"{'; '.join(inspector.problems)}. Everything else was shown. Nothing was changed: keep a copy of the "
-            "files. Entries that were replicated can be recovered from other devices"
-        )
+def _list_logs(stores: Stores, prefix: str = "") -> Iterator[_ListedLog]:
+    for name, store in stores.files.items():
+        for stored in (stored for stored in store.logs() if stored.log_id.hex().startswith(prefix)):
+            yield _ListedLog(name, stored, parse_genesis(stored.genesis, stores.root), *store.log_size(stored.log_id))
 
 
-def _trust_fields(log_trust: LogTrust | None) -> dict[str, DisplayValue]:
-    if log_trust is None or not log_trust.revoked:
+def _find_log(stores: Stores, prefix: str) -> _ListedLog:
+    found = list(_list_logs(stores, prefix.lower()))
+    if not found:
+        raise NotFoundInStore(f"no log id begins with {prefix!r}; 'tapmesh log ls' lists them")
+    if len(names := {listed.stored.log_id.hex() for listed in found}) > 1:
+        raise NotFoundInStore(f"several logs begin with {prefix!r}: {', '.join(sorted(names))}; give more digits")
+    return found[0]
+
+
+def _trust_fields(log_trust: LogTrust) -> dict[str, DisplayValue]:
+    if not log_trust.revoked:
         return {"revoked": False}
     cutoffs: list[DisplayValue] = [
         None if cutoff is None else {"seq": cutoff.seq, "id": cutoff.id.hex()} for cutoff in log_trust.cuts
@@ -133,8 +172,8 @@ def _trust_fields(log_trust: LogTrust | None) -> dict[str, DisplayValue]:
     return {"revoked": True, "cuts": cutoffs, "counted_to": log_trust.counted_to}
 
 
-def _trust_text(log_trust: LogTrust | None) -> str:
-    if log_trust is None or not log_trust.revoked:
+def _trust_text(log_trust: LogTrust) -> str:
+    if not log_trust.revoked:
         return ""
     if log_trust.counted_to is not None:
         return f", REVOKED, valid up to entry {log_trust.counted_to}"
@@ -143,61 +182,43 @@ def _trust_text(log_trust: LogTrust | None) -> str:
     return ", REVOKED, no valid entries until its cutoff entry arrives"
 
 
-def _log_fields(inspected: InspectedLog, untrusted_from: int | None) -> dict[str, DisplayValue]:
-    certificate = None if inspected.genesis is None else inspected.genesis.certificate
+def _log_fields(listed: _ListedLog, untrusted_from: int | None) -> dict[str, DisplayValue]:
+    certificate, branches = listed.genesis.certificate, listed.stored.branches
     return {
-        "log": inspected.log_id.hex(),
-        "file": inspected.file,
-        "device": None if certificate is None else certificate.name,
-        "roles": [] if certificate is None else sorted(role.value for role in certificate.roles),
-        "lane": None if inspected.genesis is None else inspected.genesis.lane.name,
-        "entries": inspected.entries,
-        "bytes": inspected.size_bytes,
-        "heads": [{"seq": b.head.seq, "id": b.head.id.hex()} for b in inspected.branches if b.attached],
-        "forks": len(inspected.forks),
-        "islands": inspected.detached_segments,
+        "log": listed.stored.log_id.hex(),
+        "file": listed.file,
+        "device": certificate.name,
+        "roles": [*sorted(role.value for role in certificate.roles)],
+        "lane": listed.genesis.lane.name,
+        "entries": listed.stored.entries,
+        "bytes": listed.size_bytes,
+        "heads": [{"seq": b.head.seq, "id": b.head.id.hex()} for b in branches if b.attached],
+        "forks": len(forked_branches(branches)),
+        "islands": sum(not branch.attached for branch in branches),
         "contested_from": untrusted_from,
-        "unverified": inspected.unverified,
+        "unverified": listed.unverified,
     }
 
 
-def _log_line(inspected: InspectedLog, untrusted_from: int | None) -> str:
-    author = "unknown device"
-    if inspected.genesis is not None:
-        certificate = inspected.genesis.certificate
-        roles = ", ".join(sorted(role.value for role in certificate.roles))
-        author = f"{certificate.name} ({roles}) {inspected.genesis.lane.name.lower()}"
-    heads = ", ".join(f"{b.head.seq}:{b.head.id.hex()[:12]}" for b in inspected.branches if b.attached)
+def _log_line(listed: _ListedLog, untrusted_from: int | None) -> str:
+    certificate, branches = listed.genesis.certificate, listed.stored.branches
+    roles = ", ".join(sorted(role.value for role in certificate.roles))
+    heads = ", ".join(f"{b.head.seq}:{b.head.id.hex()[:12]}" for b in branches if b.attached)
+    forks, detached = len(forked_branches(branches)), sum(not branch.attached for branch in branches)
     notes = [
-        f"{len(inspected.forks)} forks" if inspected.forks else "",
-        f"{inspected.detached_segments} detached segments" if inspected.detached_segments else "",
+        f"{forks} forks" if forks else "",
+        f"{detached} detached segments" if detached else "",
         f"untrusted from entry {untrusted_from}" if untrusted_from is not None else "",
-        f"{inspected.unverified} signatures to verify" if inspected.unverified else "verified",
+        f"{listed.unverified} signatures to verify" if listed.unverified else "verified",
     ]
-    described = ", ".join(note for note in notes if note)
     return (
-        f"{inspected.log_id.hex()}  {author}: {inspected.entries} entries, {inspected.size_bytes} bytes, head "
-        f"{heads}, {described}"
+        f"{listed.stored.log_id.hex()}  {certificate.name} ({roles}) {listed.genesis.lane.name.lower()}: "
+        f"{listed.stored.entries} entries, {listed.size_bytes} bytes, head {heads}, {', '.join(filter(None, notes))}"
     )
 
 
-def _entry_fields(inspector: StoreInspector, inspected: InspectedEntry) -> dict[str, DisplayValue]:
-    if inspected.entry is None:
-        return {
-            "branch": inspected.branch,
-            "seq": inspected.seq,
-            "problem": inspected.problem,
-            "bytes": inspected.data.hex(),
-        }
-    return {"branch": inspected.branch, **entry_fields(inspected.entry, inspector.root)}
-
-
-def _entry_lines(inspector: StoreInspector, inspected: InspectedEntry) -> str:
-    position = f"{inspected.seq}" if inspected.branch == 0 else f"{inspected.seq} (branch {inspected.branch})"
-    if inspected.entry is None:
-        return f"{position}  CANNOT BE READ: {inspected.problem}\n    {inspected.data.hex()}"
-    entry = inspected.entry
-    body = entry_fields(entry, inspector.root)["body"]
+def _entry_lines(position: str, entry: Entry, fields: dict[str, DisplayValue]) -> str:
+    body = fields["body"]
     assert isinstance(body, dict)
     when = format_time(entry.time_ms, "%Y-%m-%d %H:%M:%S UTC")
     lines = [f"{position}  {kind_name(entry.kind)}  {when}  {entry.id.hex()}"]

@@ -8,11 +8,12 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import print_json
+from mesh.commands.inspection import print_json, raise_if_damaged
 from mesh.commands.output import echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
 from mesh.payments.formatting.night import night_lines
 from mesh.payments.service.night import read_night
+from mesh.payments.storage.stores import DAMAGE_CODE
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.report import NightReport
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -53,14 +54,22 @@ def show(context: click.Context, request: ReportRequest, wait: int, closing: boo
         echo_lines(night_lines(report))
         if not (closing or report.is_complete):
             echo_lines(["", "For all steps that close the night, add --closing."])
+    with exit_on_error():
+        raise_if_damaged(_damage(report))
     context.exit(0 if report.is_complete else EXIT_INCOMPLETE)
 
 
 def _wait_for(request: ReportRequest, wait_s: int, *, closing: bool) -> NightReport:
     directory, night, deadline = request.path, request.night, time.monotonic() + wait_s
     while not (report := read_night(directory, night, closing=closing)).is_complete and time.monotonic() < deadline:
+        if _damage(report):
+            break
         time.sleep(WAIT_POLL_S)
     return report
+
+
+def _damage(report: NightReport) -> list[str]:
+    return [problem.text for problem in report.problems if problem.code == DAMAGE_CODE]
 
 
 def _read_archive(request: ReportRequest) -> NightReport:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore, print_json
+from mesh.commands.inspection import print_json, raise_if_damaged
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.commands.report_source import ReportRequest, open_source, source_options
@@ -24,8 +24,9 @@ from mesh.payments.formatting.giveaways import format_giveaways
 from mesh.payments.formatting.labels import format_local_minute, format_time
 from mesh.payments.formatting.sales_table import format_sales
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.storage.register_logs import read_journals
-from mesh.payments.storage.stored_finality import read_scope
+from mesh.payments.storage.stored_state import StoredState
+from mesh.payments.storage.stores import read_surviving, require_store
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.scope import Scope, find_scope
 from mesh.payments.views.register import z_report
@@ -87,7 +88,7 @@ def report(
         raise click.UsageError("--z and --night cannot be combined: a Z report is always shown in full.")
     with exit_on_error():
         check_csv_outputs(to_csv, decimal_comma=decimal_comma)
-        logs, scope, finality = _read(request, name)
+        (logs, scope, finality), damage = _read(request, name)
         if as_json:
             for journal in logs.journals:
                 _print_json(journal, logs, scope, finality)
@@ -99,26 +100,28 @@ def report(
             write_new_file(to_csv, encode_csv(rows, decimal_comma=decimal_comma))
             if not as_json:
                 echo(f"CSV written to {to_csv}")
+        raise_if_damaged(damage)
         _raise_if_inconsistent(logs)
 
 
-def _read(request: ReportRequest, name: str | None) -> tuple[RegisterJournals, Scope, Finality]:
+def _read(request: ReportRequest, name: str | None) -> tuple[tuple[RegisterJournals, Scope, Finality], list[str]]:
     path, _, night = request
+
+    def read(
+        holdings: Holdings, finality: Callable[[int | None], Finality]
+    ) -> tuple[RegisterJournals, Scope, Finality]:
+        scope = find_scope(holdings.views, night)
+        logs = build_journals(JournalSource.of_holdings(str(path), holdings), name, _format_hour, scope)
+        return logs, scope, finality(scope.night)
+
     if path.is_file() or Role.SETTLEMENT in read_device_certificates(path)[1].roles:
         with open_source(request) as holdings:
-            scope = find_scope(holdings.views, night)
-            logs = build_journals(JournalSource.of_holdings(str(path), holdings), name, _format_hour, scope)
-            return logs, scope, find_finality(holdings, scope.night)
-    scope, finality = read_scope(path, night)
-    return read_journals(path, name, _format_hour, scope), scope, finality
+            return read(holdings, partial(find_finality, holdings)), []
+    require_store(path)
+    return read_surviving(path, lambda stores: read(state := StoredState.of_closes(stores), state.find_finality))
 
 
 def _raise_if_inconsistent(logs: RegisterJournals) -> None:
-    if logs.problems:
-        raise PartlyUnreadableStore(
-            f"{'; '.join(logs.problems)}. The report covers only the readable entries. Nothing was changed: keep a "
-            "copy of these files"
-        )
     mismatches = [(journal, daily) for journal in logs.journals for daily in journal.days if not daily.ties_out]
     if mismatches:
         names = ", ".join(f"Z {daily.day.z} of {journal.register.name}" for journal, daily in mismatches)

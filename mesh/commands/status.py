@@ -9,12 +9,19 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import inspection_options, print_json, print_lines, resolve_device_directory
+from mesh.commands.inspection import (
+    inspection_options,
+    print_json,
+    print_lines,
+    raise_if_damaged,
+    resolve_device_directory,
+)
 from mesh.commands.output import exit_on_error
 from mesh.payments.doctor.checks import ExaminedDevice
 from mesh.payments.service.status import status_on_disk
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.service.status_text import StatusDocument, format_status
+from mesh.payments.storage.stores import DAMAGE_CODE
 from mesh.shell.system.runtime import unix_ms
 
 RESPONSE_TIMEOUT_S: Final = 10.0
@@ -46,7 +53,9 @@ def status(context: click.Context, place: Path | None, directory: Path | None, f
             return
         except NotRunning:
             _require_unused(path)
-            _print_status(status_on_disk(path, unix_ms()), as_json=as_json, follow=False)
+            stored: StatusDocument = status_on_disk(path, unix_ms())
+            _print_status(stored, as_json=as_json, follow=False)
+            raise_if_damaged([warning["text"] for warning in stored["warnings"] if warning["code"] == DAMAGE_CODE])
         except KeyboardInterrupt:
             return
     context.exit(EXIT_NOT_RUNNING)

@@ -70,5 +70,5 @@ async def load_office(venue: Path, *, read_only: bool = False) -> OfficeState:
         async with open_manager(venue) as manager:
             return OfficeState.of(venue, manager)
     identity = load_identity(venue / MANAGER_DIRECTORY)
-    with open_stored_state(identity.directory, identity.certificate, identity.root, passive=True) as stored:
+    with open_stored_state(identity.directory, passive=True) as stored:
         return OfficeState(venue, stored.views, stored.quotas.usage(identity.certificate, Lane.CONTROL))

@@ -67,7 +67,7 @@ def examine(directory: Path, *, with_ledger: bool) -> Findings:
         root, certificate = read_device_certificates(directory)
         findings.obstacles += _undelivered(directory)  # First: a status request also flushes what has just arrived.
         findings.obstacles += _open_business(directory)
-        with open_stored_state(directory, certificate, root) as state:
+        with open_stored_state(directory) as state:
             _examine_logs(state, certificate, findings)
             _examine_own_nights(state, certificate, findings)
         findings.obstacles += _check_other_packages(directory, root)
@@ -160,7 +160,7 @@ def _unfinished_at_ledger(directory: Path) -> Iterator[Obstacle]:
 
 def _unsettled(state: StoredState, log_id: bytes) -> MoneyAtRisk:
     first_seq = state.settled_seq(log_id) + 1
-    last_seq = state.own[log_id][1] if log_id in state.own else state.held_seq(log_id)
+    last_seq = state.own[log_id].branches[0].head.seq if log_id in state.own else state.held_seq(log_id)
     if first_seq > last_seq:
         return MoneyAtRisk()
     return sum_money_at_risk(entry for batch in state.batches(log_id, first_seq, last_seq) for entry in batch.entries)

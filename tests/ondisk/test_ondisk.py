@@ -13,7 +13,8 @@ import pytest
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_venue_root
-from mesh.payments.storage.read_only import inspect_directory
+from mesh.payments.storage.stored_state import StoredState
+from mesh.payments.storage.stores import read_surviving
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
@@ -50,9 +51,8 @@ def test_old_stores_keep_their_frontier_when_reopened(directory: Path) -> None:
 
 
 def test_old_stores_can_be_inspected(directory: Path) -> None:
-    look = inspect_directory(directory)
-    assert sum(log.entries for log in look.logs()) == expected(directory)["entries"]
-    assert look.problems == []
+    found = read_surviving(directory, lambda stores: StoredState.of_closes(stores).entries)
+    assert found == (expected(directory)["entries"], [])
 
 
 def make_newer(path: Path, version: int) -> bytes:

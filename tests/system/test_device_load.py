@@ -4,8 +4,8 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.limits import BATCH_BYTES_MAX, UNTRUSTED_BYTES_PER_LOG_MAX
-from mesh.payments.storage.read_only import find_log, inspect_directory
 from tests.support.devices.replicas import OFFLINE, office_with, store_logs
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband
 from tests.support.processes.commands import TAPMESH
@@ -34,7 +34,7 @@ def test_revoked_readers_sales_beyond_the_quarantine_budget_settle(tmp_path):
         run_ok(*publish)  # Uses up the gateway's budget.
         run_ok(TAPMESH, "venue", "revoke", "Bar C", "--cut", "held", "--venue", event)
         run_ok(*publish)
-        assert find_log(inspect_directory(gate).logs(), scene.bar_c.log_id.hex()).entries == sales + 1
+        assert {log.log_id: log.entries for log in inspect_directory(gate).logs()}[scene.bar_c.log_id] == sales + 1
         while [log["counted_to"] for log in ledger_report(ledger)["revoked"]] != [sales]:
             service.until("batch")
         assert ledger_report(ledger)["accounts"]["venue_sales"] == -(4000 + sales)

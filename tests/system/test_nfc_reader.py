@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind
-from mesh.payments.storage.read_only import inspect_directory
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.hardware.nfc_reader import band, bar, outcome, venue
 from tests.support.processes.commands import READER, WRISTBAND
 from tests.support.processes.deployment import Reader

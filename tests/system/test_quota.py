@@ -10,9 +10,9 @@ from mesh.device.own_logs import EntryDraft, OpenLogs
 from mesh.device.writing import write_batches
 from mesh.limits import QUOTA_MONEY_LOGS_MAX, QUOTA_STOP_SHARE
 from mesh.payments.service.status import status_on_disk
-from mesh.payments.storage.read_only import inspect_directory
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.processes.commands import SETTLEMENT
 from tests.support.processes.deployment import (
     Reader,

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from mesh.core.kinds import Kind
-from mesh.payments.storage.read_only import inspect_directory
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.processes.deployment import LISTEN, create_office, enrol
 from tests.support.processes.event import Event
 from tests.support.processes.programs import eventually

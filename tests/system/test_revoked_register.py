@@ -5,9 +5,9 @@ import json
 import pytest
 
 from mesh.core.kinds import Kind
-from mesh.payments.storage.read_only import inspect_directory
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.processes.commands import DEVICE, DOCTOR, TAPMESH, VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, peer_option, stop
 from tests.support.processes.nodes import until_linked

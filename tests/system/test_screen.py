@@ -20,11 +20,11 @@ import trio
 from mesh.core.kinds import Kind
 from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.tap_body import decode_tap
-from mesh.payments.storage.read_only import inspect_directory
 from reader.display.translation import toml_template
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.deadline import DEADLINE_S
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.hardware.wristbands import until_gone
 from tests.support.network.http_clients import Socket
 from tests.support.paths import TREE

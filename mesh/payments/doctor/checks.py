@@ -149,9 +149,7 @@ def program_status(device: ExaminedDevice) -> dict[str, Any]:
 
 
 def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
-    with open_stored_state(directory, identity.certificate, identity.root) as state:
-        if state.corrupt_logs:
-            raise state.corrupt_logs[0]
+    with open_stored_state(directory) as state:
         views, own_serial = state.views, identity.certificate.serial
         others = {
             log_id: genesis.certificate.name

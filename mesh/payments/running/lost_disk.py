@@ -14,8 +14,8 @@ from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
 from mesh.errors import LocalError
 from mesh.payments.formats.currency import Currency
-from mesh.payments.storage.read_only import inspect_directory
-from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.storage.stored_state import StoredState, fold_stores
+from mesh.payments.storage.stores import Stores, read_surviving, require_store
 from mesh.payments.views.monitoring.lost_devices import RecoveryReport, RecoveryView
 
 
@@ -37,25 +37,23 @@ class LostDeviceHistory:
 
 def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
     """Recover the history of the devices called `name`, which defaults to that of the device in `directory`."""
-    inspector = inspect_directory(directory)
-    own = inspector.own_certificate()
-    wanted = own.name if name is None else name
-    logs = inspector.logs()
-    views = DeviceViews(inspector.root)
-    recovered = RecoveryView(views.cards, views.devices, inspector.root)
-    known = [(log, log.genesis) for log in logs if log.genesis is not None]
-    evidence = inspector.trust_evidence(logs)
-    untrusted = evidence.untrusted_from
-    for log, genesis in known:
-        views.cards.open_log(log.log_id, genesis)
-        recovered.open_log(log.log_id, genesis)
-        if log.log_id in untrusted:
-            views.cards.contest(log.log_id, untrusted[log.log_id])
-    for statement in evidence.revocations:
-        views.cards.revoke(statement)
-    for log, genesis in sorted(known, key=lambda pair: pair[1].lane is not Lane.CONTROL):
-        for batch in inspector.batches(log):
-            views.fold(batch, genesis, untrusted.get(log.log_id))
+    require_store(directory)
+
+    def read(stores: Stores) -> LostDeviceHistory:
+        with fold_stores(stores) as state:
+            return _recover(stores, state, state.certificate.name if name is None else name)
+
+    return read_surviving(directory, read)[0]
+
+
+def _recover(stores: Stores, state: StoredState, wanted: str) -> LostDeviceHistory:
+    state.fold_money()
+    views, own, directory = state.views, state.certificate, stores.directory
+    recovered = RecoveryView(views.cards, views.devices, views.root)
+    for log_id, genesis in state.geneses.items():
+        recovered.open_log(log_id, genesis)
+    for log_id in sorted(state.geneses, key=lambda log_id: state.geneses[log_id].lane is not Lane.CONTROL):
+        for batch in state.batches(log_id):
             recovered.fold(batch)
     serials = {device.serial for device in views.devices.all() if same_device_name(device.name, wanted)} - {own.serial}
     if not serials:
@@ -66,5 +64,5 @@ def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
         )
     document = views.venue.document()
     currency = None if document is None else document.currency
-    names = {log.log_id: genesis.certificate.name for log, genesis in known}
-    return LostDeviceHistory(wanted, recovered.recover(serials), currency, names, inspector.problems)
+    names = {log_id: genesis.certificate.name for log_id, genesis in state.geneses.items()}
+    return LostDeviceHistory(wanted, recovered.recover(serials), currency, names, stores.problems)

@@ -8,34 +8,28 @@ so that nothing is dropped unreported.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, closing, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, closing
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 import trio
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import EntryBatch, Genesis, validate_batch
-from mesh.core.entry import decode_entry, verify_signature
+from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
-from mesh.errors import PeerError
-from mesh.limits import BATCH_BYTES_MAX, ENTRY_SEQ_MAX
+from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.running.device import open_device
 from mesh.payments.service.spool import RequestRejected, submit
-from mesh.payments.storage.read_only import STORE_FILES, StoreInspector
 from mesh.payments.storage.salvage import SourceFile, SourceLog
+from mesh.payments.storage.stored_state import StoredState
+from mesh.payments.storage.stores import STORE_FILES, open_stores
+from mesh.payments.storage.surviving import split_windows, verify_entries
 from mesh.replication.events import BatchImported
 from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, REQUEST_BYTES_MAX, encode_request, import_entries
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.lock import StoreInUse
-
-_WINDOW_ENTRIES: Final = 128
-"""The receiver applies this many entries without yielding to a tap."""
-_HEADER_BYTES_MAX: Final = 5
-"""The CBOR header of an entry in a batch."""
 
 
 @dataclass(slots=True)
@@ -67,7 +61,7 @@ async def load_entries(
         open_store = partial(BatchStore, durability=Durability.PROCESS, read_only=True)
         stores = [stack.enter_context(closing(open_store(directory / name))) for name in STORE_FILES]
         await _Loader(stores, deliver, result).load(logs, on_progress)
-    result.untrusted = _count_untrusted(StoreInspector(root, directory), {log.genesis.entry for log in logs})
+    result.untrusted = _count_untrusted(directory, {log.genesis.entry for log in logs})
     return result
 
 
@@ -103,7 +97,7 @@ class _Loader:
         done, total = 0, sum(log.length for log in logs)
         for log in logs:
             log_id = decode_entry(log.genesis.entry).log_id
-            for window in _windows(log.entries):
+            for window in split_windows(log.entries):
                 missing = [entry for entry in self._missing(log_id, window) if entry not in self.pending_entries]
                 batches, invalid = verify_entries(log.genesis, missing)
                 self.result.invalid.update([log.genesis.certificate] * invalid)
@@ -140,52 +134,13 @@ class _Loader:
         return list(missing)
 
 
-def _windows(entries: Iterable[tuple[int, bytes]]) -> Iterator[list[tuple[int, bytes]]]:
-    """Split (seq, entry) pairs into sorted lists that each fit into a batch."""
-    window: list[tuple[int, bytes]] = []
-    size = 0
-    for seq, entry in entries:
-        if len(window) == _WINDOW_ENTRIES or (window and size + len(entry) + _HEADER_BYTES_MAX > BATCH_BYTES_MAX):
-            yield sorted(window)
-            window, size = [], 0
-        window.append((seq, entry))
-        size += len(entry) + _HEADER_BYTES_MAX
-    if window:
-        yield sorted(window)
-
-
-def verify_entries(genesis: Genesis, entries: Sequence[bytes]) -> tuple[list[EntryBatch], int]:
-    """Arrange a log's entries, in order of seq, into authentic batches. Also return the number of invalid entries.
-
-    An entry with a bad signature is kept only if a valid one links to it. That is its author's fault, and the
-    receiver then distrusts the rest of the log, as if a peer had sent it.
-    """
-    log_id, signed = decode_entry(genesis.entry).log_id, set[bytes]()
-    chains: list[list[bytes]] = []
-    by_tip: dict[tuple[int, bytes], list[bytes]] = {}
-    for data in entries:
-        with suppress(PeerError):
-            if (entry := decode_entry(data)).log_id != log_id:
-                continue
-            if (chain := by_tip.pop((entry.seq - 1, entry.prev), None)) is None:
-                chains.append(chain := [])
-            chain.append(data)
-            by_tip[entry.seq, entry.id] = chain
-            verify_signature(data, genesis.certificate.log_key)
-            signed.add(data)
-    for chain in chains:
-        while chain and chain[-1] not in signed:
-            chain.pop()
-    batches = [replace(validate_batch(log_id, chain), is_signed=signed.issuperset(chain)) for chain in chains if chain]
-    return batches, len(entries) - len(signed)
-
-
-def _count_untrusted(receiver: StoreInspector, geneses: set[bytes]) -> Counter[DeviceCertificate]:
+def _count_untrusted(directory: Path, geneses: set[bytes]) -> Counter[DeviceCertificate]:
     """Count the entries after a cutoff in the logs with these geneses. Telemetry needs no manager's attention."""
-    logs, counts = receiver.logs(measure=False), Counter[DeviceCertificate]()
-    trust = receiver.trust(logs, receiver.trust_evidence(logs))
-    for log in logs:
-        if log.genesis and log.genesis.entry in geneses and log.genesis.lane is not Lane.TELEMETRY:
-            status = trust.log_trust(log.log_id)
-            counts[log.genesis.certificate] += log.entries - 1 - (status.counted_to or 0) if status.revoked else 0
+    counts = Counter[DeviceCertificate]()
+    with open_stores(directory) as stores:
+        receiver = StoredState.of_closes(stores)
+    for log_id, genesis in receiver.geneses.items():
+        trust = receiver.views.trust.log_trust(log_id)
+        if trust.revoked and genesis.entry in geneses and genesis.lane is not Lane.TELEMETRY:
+            counts[genesis.certificate] += receiver.logs[log_id].entries - 1 - (trust.counted_to or 0)
     return +counts

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any, Final
@@ -11,10 +12,11 @@ from typing import Any, Final
 from mesh.core.kinds import Role
 from mesh.payments.entries.health import disk_faults
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
-from mesh.payments.storage.stored_state import open_stored_state
+from mesh.payments.storage.stored_state import fold_stores, open_stored_state
+from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE, Stores, read_surviving
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.faults import LocalState, StoredHoldings
-from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
@@ -31,7 +33,7 @@ def open_holdings(directory: Path) -> Iterator[StoredHoldings]:
         with point.load()(directory, certificate, root) as holdings:
             yield holdings
     else:
-        with open_stored_state(directory, certificate, root) as state:
+        with open_stored_state(directory) as state:
             state.fold_money()
             yield state
 
@@ -46,9 +48,33 @@ def live_status(directory: Path) -> dict[str, Any] | None:
 
 
 def read_night(directory: Path, night: NightChoice | None = None, *, closing: bool = False) -> NightReport:
-    """Report on a night with its own figures, or by default on the current one with those of the whole event."""
-    with open_night(directory) as (_, reporter):
-        return reporter.report(night, night_only=night is not None, closing=closing)
+    """Report on a night with its own figures, or by default on the current one with those of the whole event.
+
+    A damaged store is read as far as possible. Its report is incomplete, and has a problem with `DAMAGE_CODE`.
+    """
+    if Role.SETTLEMENT in read_device_certificates(directory)[1].roles:
+        with open_night(directory) as (_, reporter):
+            return reporter.report(night, night_only=night is not None, closing=closing)
+    now_ms, live = unix_ms(), live_status(directory)
+
+    def read(stores: Stores) -> NightReport:
+        with fold_stores(stores) as state:
+            state.fold_money()
+            return _reporter(directory, state, now_ms, live).report(
+                night, night_only=night is not None, closing=closing
+            )
+
+    report, damage = read_surviving(directory, read)
+    if not damage:
+        return report
+    problems = (Problem(DAMAGE_CODE, Severity.BLOCKING, report.observer.name, text, DAMAGE_ADVICE) for text in damage)
+    return replace(
+        report,
+        is_complete=False,
+        verdict="a store is partly unreadable, so entries may be missing",
+        earlier_nights=tuple(replace(earlier, is_complete=False) for earlier in report.earlier_nights),
+        problems=(*problems, *report.problems),
+    )
 
 
 @contextmanager
@@ -56,7 +82,10 @@ def open_night(directory: Path) -> Iterator[tuple[StoredHoldings, NightReporter]
     """Keep a device's logs open, for reports on any of their nights."""
     now_ms, live = unix_ms(), live_status(directory)
     with open_holdings(directory) as holdings:
-        # A running program measures the space that it may use itself.
-        disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
-        local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk)
-        yield holdings, NightReporter(holdings, now_ms, live, local)
+        yield holdings, _reporter(directory, holdings, now_ms, live)
+
+
+def _reporter(directory: Path, holdings: StoredHoldings, now_ms: int, live: dict[str, Any] | None) -> NightReporter:
+    # A running program measures the space that it may use itself.
+    disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
+    return NightReporter(holdings, now_ms, live, LocalState(holdings.quotas.all(), str(directory.absolute()), disk))

@@ -7,7 +7,7 @@ fields; those that need a running program are null in the latter.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import entry_points
@@ -26,7 +26,8 @@ from mesh.payments.running.own_revocation import revocation_alerts
 from mesh.payments.running.quota_alerts import quota_alerts
 from mesh.payments.service.catch_up import backlog_alert, backlog_fields
 from mesh.payments.service.notice_text import author_name, roles
-from mesh.payments.storage.stored_state import StoredState, open_stored_state
+from mesh.payments.storage.stored_state import StoredState, fold_stores
+from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE, Stores, read_surviving
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.payments.views.night.liveness import Liveness
@@ -36,7 +37,7 @@ from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.progress import EntryDeficit, IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.identity.keys import Identity, read_device_certificates
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
 from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
@@ -383,28 +384,28 @@ def _disk_usage(directory: Path) -> int:
 
 
 def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
-    """Compute the status of a stopped device from its files, read-only."""
-    root, certificate = read_device_certificates(directory)
-    with open_stored_state(directory, certificate, root) as state:
-        return _stored_status(directory, root, certificate, state, now_ms)
+    """Compute the status of a stopped device from its files, read-only. Damage is a warning with `DAMAGE_CODE`."""
+    read_device_certificates(directory)  # Explains a directory that has no device.
+
+    def read(stores: Stores) -> dict[str, Json]:
+        with fold_stores(stores) as state:
+            return _stored_status(stores, state, now_ms)
+
+    return read_surviving(directory, read)[0]
 
 
-def _stored_status(
-    directory: Path, root: VenueRoot, certificate: DeviceCertificate, state: StoredState, now_ms: int
-) -> dict[str, Json]:
-    at_risk = MoneyAtRisk()
-    own_logs = [
-        _own_log(OwnLogReplicas(log_id, head_seq, -1, -1, ()), lane, state.views.receipts.safe_seq(log_id))
-        for log_id, (lane, head_seq) in sorted(state.own.items())
-    ]
-    if money_heads := {log_id: head_seq for log_id, (lane, head_seq) in state.own.items() if lane is Lane.MONEY}:
-        with closing(BatchStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
-            for log_id, head_seq in money_heads.items():
-                segment = Segment(OWN_BRANCH, state.views.receipts.safe_seq(log_id) + 1, head_seq)
-                at_risk += _sum_segment(store, log_id=log_id, segment=segment)
+def _stored_status(stores: Stores, state: StoredState, now_ms: int) -> dict[str, Json]:
+    directory, root, certificate = stores.directory, stores.root, state.certificate
+    at_risk, own_logs = MoneyAtRisk(), []
+    for log_id, log in sorted(state.own.items()):
+        lane, acknowledged_seq = state.geneses[log_id].lane, state.views.receipts.safe_seq(log_id)
+        own_logs.append(_own_log(OwnLogReplicas(log_id, log.branches[-1].head.seq, -1, -1, ()), lane, acknowledged_seq))
+        if lane is Lane.MONEY:
+            at_risk += sum_money_at_risk(state.own_entries(log_id, acknowledged_seq + 1))
     document = state.views.venue.document()
     own = _own_fields(at_risk, None if document is None else document.currency, now_ms, own_logs)
-    alerts = quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
+    alerts = [Alert(DAMAGE_CODE, text, DAMAGE_ADVICE, blocking=True) for text in stores.problems]
+    alerts += quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
     alerts += revocation_alerts(certificate, state.views.trust.revocations, directory)
     ledger: dict[str, Json] = {}
     if Role.SETTLEMENT in certificate.roles:
@@ -414,7 +415,7 @@ def _stored_status(
     return {
         **_header(root, certificate, now_ms, running=False),
         "zone": None,
-        "held": {"entries": state.entries, "logs": state.logs, "bytes": _disk_usage(directory), "digest": None},
+        "held": {"entries": state.entries, "logs": len(state.logs), "bytes": _disk_usage(directory), "digest": None},
         **dict.fromkeys(("peers", "coming", "missing", "catch_up", "unverified_entries", "upstreams")),
         "stopped": _stopped_readers(state.views),
         "beyond_caps": None,

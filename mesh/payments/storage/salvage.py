@@ -1,7 +1,7 @@
-"""Reads the entries of a device's store or of a ledger file, without changing or trusting the file.
+"""Reads the rows of a device's store, or the entries of a ledger file, without changing or trusting the file.
 
-Only the entries and their positions are read, which all versions store alike. Damaged pages are skipped. The caller
-must verify the entries.
+This is the only reader of damaged files. It skips damaged pages, and finds entries without the file's indexes and
+branches, in the columns that all versions store alike. The caller must verify the entries.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 import apsw
@@ -23,7 +23,8 @@ from mesh.core.chain import Genesis, parse_genesis, split_batch
 from mesh.core.entry import verify_signature
 from mesh.errors import PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX
-from mesh.shell.storage.store_file import APPLICATION_ID, BUSY_TIMEOUT_MS, passive_parameters
+from mesh.shell.storage.store import StoredBatch
+from mesh.shell.storage.store_file import APPLICATION_ID, BUSY_TIMEOUT_MS, SCHEMA_VERSION, passive_parameters
 
 LEDGER_FILE: Final = "settlement.db"
 _LEDGER_APPLICATION_ID: Final = 0x74617073
@@ -32,9 +33,11 @@ _SKIPPED_KEYS_MAX: Final = 1 << 24
 _KEY_MAX: Final = 1 << 62
 
 _GENESES: Final = "SELECT number, genesis FROM log WHERE number >= ? ORDER BY number"
-_STORE_ROWS: Final = "SELECT number, log, last_seq - first_seq + 1 FROM run WHERE number >= ? ORDER BY number"
-_STORE_ROW: Final = "SELECT first_seq, last_seq - first_seq + 1, entries FROM run WHERE number = ?"
-_STORE_ROW_COUNT: Final = "SELECT count(log) FROM run INDEXED BY run_place"
+_LOGS: Final = "SELECT number, log_id, genesis FROM log WHERE number >= ? ORDER BY number"
+_BRANCHES: Final = "SELECT log, number, from_seq, prev, attached FROM branch WHERE log >= ? ORDER BY log"
+_PLACES: Final = "SELECT number, log, branch, first_seq, last_seq - first_seq + 1 FROM run WHERE number >= ? ORDER BY 1"
+_INDEXED_PLACES: Final = "SELECT number, log, branch, first_seq, 0 FROM run INDEXED BY run_place"
+_BATCH: Final = "SELECT branch, first_seq, last_seq, entries, tip FROM run WHERE number = ?"
 _LEDGER_HEIGHTS: Final = "SELECT log, max(seq) + 1 FROM head WHERE log >= ? GROUP BY log ORDER BY log"
 _LEDGER_ENTRIES: Final = "SELECT seq, data FROM entry WHERE seq >= ? AND log = ? ORDER BY seq"
 _READ_ERRORS: Final = (apsw.Error, UnicodeError)
@@ -51,6 +54,26 @@ class SourceLog:
     entries: Iterator[tuple[int, bytes]]
 
 
+class BatchPlace(NamedTuple):
+    """Where a batch belongs. `entries` is 0 if only the index has its row."""
+
+    row: int
+    log: int
+    branch: int
+    first_seq: int
+    entries: int
+
+
+class BranchRow(NamedTuple):
+    """See `mesh.replication.frontier.Branch`."""
+
+    log: int
+    number: int
+    from_seq: int
+    prev: bytes
+    attached: int
+
+
 def is_database(path: Path) -> bool:
     with suppress(OSError):
         if path.is_file():
@@ -60,36 +83,24 @@ def is_database(path: Path) -> bool:
 
 
 class SourceFile:
-    """One file, which may be in use. Anything unreadable is passed to `on_problem`."""
+    """One snapshot of a file, which may be in use. Anything unreadable is passed to `on_problem`."""
 
     def __init__(self, path: Path, on_problem: Callable[[str], None]) -> None:
-        self._path = path
+        self.path = path
         self._report: Callable[[str], None] = lambda problem: on_problem(f"{path} {problem}")
-        self._db: apsw.Connection | None = None
-
-    def logs(self, root: VenueRoot) -> Iterator[SourceLog]:
-        """Open the file and yield its logs, which can be read until :meth:`close`."""
+        self.is_store = self._is_ledger = False
+        self._parameters = ""
+        self._db = apsw.Connection("")  # A file that cannot be opened has no tables.
         try:
-            lengths, read = self._open()
-            geneses = dict(self._scan(_GENESES, (int, bytes)))
+            self._open()
         except (*_READ_ERRORS, OSError, PeerError) as error:
             self._report(f"cannot be read: {error}")
-            return
-        for number in sorted(geneses.keys() | lengths.keys()):
-            copies = chain([geneses.get(number, b"")], (entry for _, entry in islice(read(number), 1)))
-            if (genesis := self._verify_genesis(copies, root)) is not None:
-                yield SourceLog(genesis, lengths[number], read(number))
 
-    def close(self) -> None:
-        if self._db is not None:
-            self._db.close()
-
-    def _open(self) -> tuple[Counter[int], Callable[[int], Iterator[tuple[int, bytes]]]]:
-        """Return the length of each log by its number in the file, and a function that reads one."""
-        if not self._path.stat().st_size:  # SQLite would delete its WAL.
+    def _open(self) -> None:
+        if not self.path.stat().st_size:  # SQLite would delete its WAL.
             raise PeerError("it is empty")
-        parameters = passive_parameters(self._path)
-        uri = f"file:{quote(bytes(self._path))}?mode=ro{parameters or '&vfs=unix-none'}"
+        parameters = self._parameters = passive_parameters(self.path)
+        uri = f"file:{quote(bytes(self.path))}?mode=ro{parameters or '&vfs=unix-none'}"
         db = self._db = apsw.Connection(uri, flags=apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READONLY)
         db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
         db.config(apsw.SQLITE_DBCONFIG_ENABLE_VIEW, 0)  # A view could yield rows forever.
@@ -100,19 +111,89 @@ class SourceFile:
             db.pragma("locking_mode", "exclusive")
         db.execute("BEGIN")  # One snapshot, in case the source is running.
         application = db.pragma("application_id")
-        if application == _LEDGER_APPLICATION_ID:
-            lengths = Counter(dict(self._scan(_LEDGER_HEIGHTS, (int, int))))
-            return lengths, lambda log: self._read_ledger_log(log, lengths[log])
-        if application != APPLICATION_ID:
+        self.is_store, self._is_ledger = application == APPLICATION_ID, application == _LEDGER_APPLICATION_ID
+        if not (self.is_store or self._is_ledger):
             raise PeerError("it is neither a device's store nor a ledger, or was copied without its -wal file")
-        lengths, rows = Counter(), defaultdict[int, "array[int]"](lambda: array("q"))
-        for row, log, count in self._scan(_STORE_ROWS, (int, int, int)):  # The file's own index may be damaged.
-            rows[log].append(row)
-            lengths[log] += count
+
+    def close(self) -> None:
+        self._db.close()
+
+    def end_snapshot(self) -> None:
+        """Let a running device empty its WAL. Batches can still be read, because their entries never change."""
+        with suppress(apsw.Error):  # SQLite ends it after some errors.
+            self._db.execute("COMMIT")
+
+    def was_opened_meanwhile(self) -> bool:
+        """Return True if a program has opened the file while it was being read without locks."""
+        return "readonly_shm" not in self._parameters and passive_parameters(self.path) != self._parameters
+
+    def logs(self, root: VenueRoot) -> Iterator[SourceLog]:
+        """Yield the logs of a store or a ledger, which can be read until :meth:`close`."""
+        if not (self.is_store or self._is_ledger):
+            return
+        lengths = Counter(dict(self._scan(_LEDGER_HEIGHTS, (int, int)) if self._is_ledger else ()))
+        rows = defaultdict[int, "array[int]"](lambda: array("q"))
+        for place in self.places() if self.is_store else ():
+            rows[place.log].append(place.row)
+            lengths[place.log] += place.entries
+
+        def read(log: int) -> Iterator[tuple[int, bytes]]:
+            if self._is_ledger:
+                return self._read_ledger_log(log, lengths[log])
+            return chain.from_iterable(map(self.read_entries, rows[log]))
+
+        geneses = dict(self._scan(_GENESES, (int, bytes)))
+        for number in sorted(geneses.keys() | lengths.keys()):
+            copies = chain([geneses.get(number, b"")], (entry for _, entry in islice(read(number), 1)))
+            if (genesis := self._verify_genesis(copies, root)) is not None:
+                yield SourceLog(genesis, lengths[number], read(number))
+
+    def check(self) -> None:
+        """Report the findings of SQLite's integrity check of a store, and a schema that this program does not know."""
+        if (version := self._db.pragma("user_version")) != SCHEMA_VERSION:
+            self._report(f"has schema version {version}, but this program requires {SCHEMA_VERSION}")
+        for (text,) in self._query("PRAGMA integrity_check(10)", (str,)):
+            if text != "ok":
+                self._report(f"fails SQLite's integrity check: {text}")
+
+    def log_rows(self) -> dict[int, tuple[bytes, bytes]]:
+        """Return the id and the genesis of each log in a store, by its number."""
+        return {number: (log_id, genesis) for number, log_id, genesis in self._scan(_LOGS, (int, bytes, bytes))}
+
+    def branches(self) -> Iterator[BranchRow]:
+        return map(BranchRow._make, self._scan(_BRANCHES, (int, int, int, bytes, int)))
+
+    def places(self) -> Iterator[BatchPlace]:
+        """Yield the place of each batch from the table, and then any that only the index still has."""
+        rows = array("q")
+        for place in map(BatchPlace._make, self._scan(_PLACES, (int,) * 5)):
+            rows.append(place.row)
+            yield place
         with suppress(*_READ_ERRORS):
-            if self._db.execute(_STORE_ROW_COUNT).get > sum(map(len, rows.values())):
+            if self._db.execute("SELECT count(log) FROM run INDEXED BY run_place").get > len(rows):
                 self._report(_INCOMPLETE)
-        return lengths, lambda log: chain.from_iterable(map(self._read_row, rows[log]))
+                found = set(rows)
+                yield from (BatchPlace(*row) for row in self._query(_INDEXED_PLACES, (int,) * 5) if row[0] not in found)
+
+    def read_batch(self, row: int) -> StoredBatch | None:
+        for branch, first_seq, last_seq, blob, tip in self._query(_BATCH, (int, int, int, bytes, bytes), row):
+            return StoredBatch(branch, first_seq, last_seq, False, blob, tip)
+        return None
+
+    def read_entries(self, row: int) -> Iterator[tuple[int, bytes]]:
+        with suppress(PeerError):
+            if batch := self.read_batch(row):
+                return enumerate(split_batch(batch.last_seq - batch.first_seq + 1, batch.blob), batch.first_seq)
+        self._report("has damaged rows")
+        return iter(())
+
+    def evidence(self) -> list[tuple[bytes, bytes]]:
+        return self._query("SELECT digest, body FROM evidence", (bytes, bytes))
+
+    def statements(self) -> list[tuple[bytes, bytes]]:
+        """Older files have no table for revocations."""
+        exists = self._query("SELECT 1 FROM sqlite_schema WHERE name = 'statement'", (int,))
+        return self._query("SELECT digest, body FROM statement", (bytes, bytes)) if exists else []
 
     def _verify_genesis(self, copies: Iterator[bytes], root: VenueRoot) -> Genesis | None:
         problem = "has logs whose first entry is damaged"
@@ -137,18 +218,19 @@ class SourceFile:
         if next_seq < length:
             self._report(_INCOMPLETE)
 
-    def _read_row(self, row: int) -> Iterator[tuple[int, bytes]]:
-        assert self._db is not None
-        with suppress(*_READ_ERRORS, PeerError):
-            for first_seq, count, blob in self._db.execute(_STORE_ROW, (row,)).fetchall():
-                if isinstance(first_seq, int) and isinstance(count, int) and isinstance(blob, bytes):
-                    return enumerate(split_batch(count, blob), first_seq)
-        self._report("has damaged rows")
-        return iter(())
+    def _query(self, sql: str, types: tuple[type, ...], *values: int) -> list[Any]:
+        """Return a query's well-formed rows, up to the first damaged page."""
+        rows: list[Any] = []
+        try:
+            rows.extend(self._db.execute(sql, values))
+        except _READ_ERRORS as error:
+            self._report(f"is damaged: {error}")
+        if len(valid := [row for row in rows if tuple(map(type, row)) == types]) < len(rows):
+            self._report("has damaged rows")
+        return valid
 
     def _scan(self, sql: str, types: tuple[type, ...], *values: int) -> Iterator[Any]:
         """Yield a query's well-formed rows. Its first parameter is a lower bound for its first column, the key."""
-        assert self._db is not None
         key = skipped = 0
         while skipped < _SKIPPED_KEYS_MAX:
             try:

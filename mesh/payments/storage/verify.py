@@ -11,6 +11,7 @@ Each finding blames one of two parties:
 from __future__ import annotations
 
 import os
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -26,10 +27,11 @@ from mesh.core.chain import Genesis, parse_genesis, split_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Entry, decode_entry, entry_id, verify_signature
 from mesh.errors import PeerError
 from mesh.payments.entries.table import validation_error
-from mesh.payments.storage.read_only import STORE_FILES, NotFoundInStore
+from mesh.payments.storage.salvage import BatchPlace, BranchRow, SourceFile
+from mesh.payments.storage.stores import NotFoundInStore, store_paths
 from mesh.payments.storage.verify_cutoffs import CutoffChecker, LogPastCutoff
-from mesh.payments.storage.verify_rows import BatchRow, BranchRow, CannotOpen, LogRow, RowReader, open_rows
 from mesh.payments.views.wristbands.evidence import verify_proof
+from mesh.shell.storage.store import StoredBatch
 
 FINDINGS_MAX: Final = 1000
 _BATCH_ENTRIES: Final = 512
@@ -78,9 +80,9 @@ class VerificationReport:
 class _LogWalk:
     """The state of one log's verification."""
 
-    rows: RowReader
+    rows: SourceFile
     root: VenueRoot
-    log: LogRow
+    log_id: bytes
     genesis: Genesis | None
     report: VerificationReport
     cutoffs: CutoffChecker
@@ -90,10 +92,12 @@ class _LogWalk:
     fork_point_seqs: dict[bytes, int] = field(default_factory=dict)
     """Entry id -> seq, for the `fork_points` reached so far."""
     fork_points: frozenset[bytes] = frozenset()
+    first_seq: int | None = None
+    """The lowest seq of a readable entry."""
 
     def add_finding(self, seq: int | None, blame: Blame, text: str) -> None:
         name = None if self.genesis is None else self.genesis.certificate.name
-        self.findings.append(StoreFinding(self.rows.path.name, self.log.log_id, name, seq, blame, text))
+        self.findings.append(StoreFinding(self.rows.path.name, self.log_id, name, seq, blame, text))
 
 
 def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | None], None]) -> VerificationReport:
@@ -101,7 +105,7 @@ def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | 
 
     Raises :class:`NotFoundInStore` if there is no store. All other problems become findings.
     """
-    paths = [path / name for name in STORE_FILES if (path / name).exists()] if path.is_dir() else [path]
+    paths = store_paths(path) if path.is_dir() else [path]
     if not paths or not path.exists():
         raise NotFoundInStore(
             f"no store found at {path}: pass a device directory, or a copy of its own.db or replica.db"
@@ -109,13 +113,15 @@ def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | 
     report, cutoffs = VerificationReport(), CutoffChecker(root)
     with ThreadPoolExecutor(max_workers=max(1, os.cpu_count() or 1)) as pool:
         for file in paths:
-            try:
-                rows = open_rows(file)
-            except CannotOpen as error:
-                report.add([StoreFinding(file.name, None, None, None, Blame.FILE, str(error))])
-                continue
-            with closing(rows):
-                _verify_file(rows, cutoffs, report, pool, on_progress)
+            problems: list[str] = []
+            with closing(SourceFile(file, problems.append)) as rows:
+                if rows.is_store:
+                    problems[:0] = _verify_file(rows, cutoffs, report, pool, on_progress)
+                else:
+                    problems = [f"{problems[0] if problems else 'this is a ledger, not a store'}; nothing was changed"]
+            report.add(
+                [StoreFinding(file.name, None, None, None, Blame.FILE, text) for text in dict.fromkeys(problems)]
+            )
     report.add([_cutoff_finding(found) for found in cutoffs.logs_past_cutoff()])
     return report
 
@@ -128,63 +134,71 @@ def _cutoff_finding(found: LogPastCutoff) -> StoreFinding:
 
 
 def _verify_file(
-    rows: RowReader,
+    rows: SourceFile,
     cutoffs: CutoffChecker,
     report: VerificationReport,
     pool: ThreadPoolExecutor,
     on_progress: Callable[[int, int | None], None],
-) -> None:
-    def in_file(text: str) -> StoreFinding:
-        return StoreFinding(rows.path.name, None, None, None, Blame.FILE, text)
-
-    faults = [in_file(f"SQLite integrity check: {fault}") for fault in rows.integrity_errors()]
-    total = rows.count_entries()
-    locations = rows.batch_locations()
-    for log in rows.logs():
-        walk = _LogWalk(rows, cutoffs.root, log, None, report, cutoffs, pool, lambda done: on_progress(done, total))
-        _verify_genesis(walk)
-        _walk_log(walk, locations.pop(log.number, []))
+) -> list[str]:
+    """Add the findings about each log to `report`, and return those about the file."""
+    rows.check()
+    places, branches = defaultdict[int, list[BatchPlace]](list), defaultdict[int, dict[int, BranchRow]](dict)
+    for place in sorted(rows.places(), key=lambda place: (place.branch, place.first_seq)):
+        places[place.log].append(place)
+    for branch in rows.branches():
+        branches[branch.log][branch.number] = branch
+    logs, faults, total = rows.log_rows(), [], sum(place.entries for log in places.values() for place in log)
+    rows.end_snapshot()
+    for number in sorted(logs.keys() | places.keys()):
+        if number not in logs:
+            faults.append(f"{len(places[number])} batches refer to log number {number}, which is missing from the file")
+            seq, genesis = next(rows.read_entries(places[number][0].row), (None, b""))
+            if seq != 0:
+                continue
+            logs[number] = entry_id(genesis)[:LOG_ID_BYTES], genesis
+        log_id, genesis = logs[number]
+        walk = _LogWalk(rows, cutoffs.root, log_id, None, report, cutoffs, pool, lambda done: on_progress(done, total))
+        _verify_genesis(walk, genesis)
+        _walk_log(walk, branches[number], places[number])
         report.add(sorted(walk.findings, key=lambda finding: -1 if finding.seq is None else finding.seq))
-    for number, orphans in locations.items():
-        faults.append(in_file(f"{len(orphans)} batches refer to log number {number}, which is missing from the file"))
-    for _digest, body in rows.evidence():
+    for _, body in rows.evidence():
         try:
             verify_proof(body, cutoffs.root)
         except PeerError as error:
-            faults.append(in_file(f"a stored double-spend proof is invalid: {error}"))
-    for body in rows.revocations():
+            faults.append(f"a stored double-spend proof is invalid: {error}")
+    for _, body in rows.statements():
         cutoffs.add_revocation(body)
-    faults += [in_file(text) for text in dict.fromkeys(rows.unreadable)]
-    if rows.was_opened_concurrently:
-        faults = [in_file("a program opened the file during verification: run this again"), *faults]
-    report.add(faults)
+    if rows.was_opened_meanwhile():
+        faults.insert(0, "a program opened the file during verification: run this again")
+    return faults
 
 
-def _verify_genesis(walk: _LogWalk) -> None:
+def _verify_genesis(walk: _LogWalk, genesis: bytes) -> None:
     """Verify the log's first entry, which identifies its author and signing key."""
-    log = walk.log
     walk.report.logs += 1
-    if entry_id(log.genesis)[:LOG_ID_BYTES] != log.log_id:
+    if entry_id(genesis)[:LOG_ID_BYTES] != walk.log_id:
         walk.add_finding(0, Blame.FILE, "the genesis entry does not match the log id")
         return
     try:
-        walk.genesis = parse_genesis(log.genesis, walk.root)
-        verify_signature(log.genesis, walk.genesis.certificate.log_key)
+        walk.genesis = parse_genesis(genesis, walk.root)
+        verify_signature(genesis, walk.genesis.certificate.log_key)
     except PeerError as error:
         walk.add_finding(0, Blame.AUTHOR, f"the genesis entry is not valid for this venue: {error}")
 
 
-def _walk_log(walk: _LogWalk, locations: list[tuple[int, int, int]]) -> None:
-    branches = {branch.number: branch for branch in walk.rows.branches(walk.log.number)}
+def _walk_log(walk: _LogWalk, branches: dict[int, BranchRow], places: list[BatchPlace]) -> None:
     forks = [branch for branch in branches.values() if branch.attached and branch.from_seq > 0]
     walk.fork_points = frozenset(branch.prev for branch in forks)
     walk.report.detached_segments += sum(not branch.attached for branch in branches.values())
     ends: set[bytes | None] = set()
-    for number, group in groupby(locations, key=lambda location: location[0]):
+    for number, group in groupby(places, key=lambda place: place.branch):
         branch = branches.get(number)
         if branch is None:
             walk.add_finding(None, Blame.FILE, f"entries refer to the missing branch {number}")
-        ends.add(_walk_branch(walk, branch, [(first_seq, row) for _, first_seq, row in group]))
+        ends.add(_walk_branch(walk, branch, list(group)))
+    if walk.first_seq and walk.genesis and walk.findings:  # The first batch is lost, but the log's row has the genesis.
+        walk.report.entries += 1
+        walk.report.signatures += 1
     for branch in forks:
         if walk.fork_point_seqs.get(branch.prev) != branch.from_seq - 1:
             walk.add_finding(branch.from_seq, Blame.FILE, "a branch forks from an entry that is not in the file")
@@ -209,12 +223,12 @@ class _ChainCursor:
     """Seqs with a bad signature that no validly signed successor covers yet."""
 
 
-def _walk_branch(walk: _LogWalk, branch: BranchRow | None, locations: list[tuple[int, int]]) -> bytes | None:
+def _walk_branch(walk: _LogWalk, branch: BranchRow | None, places: list[BatchPlace]) -> bytes | None:
     """Check a branch, and return the id of its last entry if that is readable."""
     chain = _ChainCursor(0, None) if branch is None else _ChainCursor(branch.from_seq, branch.prev)
     if branch is not None and branch.from_seq == 0:
         chain.prev = NO_PREV
-    for batch in _batches(_read_branch(walk, chain, locations)):
+    for batch in _batches(_read_branch(walk, chain, places)):
         _check_signatures(walk, chain, batch)
         walk.report.entries += len(batch)
         walk.on_progress(walk.report.entries)
@@ -222,12 +236,12 @@ def _walk_branch(walk: _LogWalk, branch: BranchRow | None, locations: list[tuple
     return chain.prev
 
 
-def _read_branch(walk: _LogWalk, chain: _ChainCursor, locations: list[tuple[int, int]]) -> Iterator[_LinkedEntry]:
+def _read_branch(walk: _LogWalk, chain: _ChainCursor, places: list[BatchPlace]) -> Iterator[_LinkedEntry]:
     """Yield a branch's readable entries, and record findings for the rest."""
-    for first_seq, number in locations:
-        row = walk.rows.batch(number)
+    for place in places:
+        row = walk.rows.read_batch(place.row)
         if row is None:
-            walk.add_finding(first_seq, Blame.FILE, "the batch that starts here cannot be read")
+            walk.add_finding(place.first_seq, Blame.FILE, "the batch that starts here cannot be read")
             chain.prev = chain.next_seq = None
             continue
         if chain.next_seq is None:
@@ -243,7 +257,7 @@ def _read_branch(walk: _LogWalk, chain: _ChainCursor, locations: list[tuple[int,
         yield from _read_row(walk, chain, row)
 
 
-def _read_row(walk: _LogWalk, chain: _ChainCursor, row: BatchRow) -> Iterator[_LinkedEntry]:
+def _read_row(walk: _LogWalk, chain: _ChainCursor, row: StoredBatch) -> Iterator[_LinkedEntry]:
     try:
         raw = split_batch(row.last_seq - row.first_seq + 1, row.blob)
     except PeerError as error:
@@ -260,12 +274,13 @@ def _read_row(walk: _LogWalk, chain: _ChainCursor, row: BatchRow) -> Iterator[_L
             walk.add_finding(seq, Blame.FILE, f"the entry cannot be read: {error}")
             chain.prev = None
             continue
-        if entry.log_id != walk.log.log_id or entry.seq != seq:
+        if entry.log_id != walk.log_id or entry.seq != seq:
             walk.add_finding(seq, Blame.FILE, f"this position contains entry {entry.seq} of log {entry.log_id.hex()}")
             chain.prev = None
             continue
         if chain.prev is not None and entry.prev != chain.prev:
             walk.add_finding(seq, Blame.FILE, "BROKEN LINK: the entry does not follow the one before it")
+        walk.first_seq = seq if walk.first_seq is None else min(seq, walk.first_seq)
         linked = entry.prev == chain.prev
         chain.prev = entry.id
         if chain.prev in walk.fork_points:

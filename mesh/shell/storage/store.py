@@ -56,6 +56,10 @@ class StoredLog:
     branches: list[Branch]
 
     @property
+    def entries(self) -> int:
+        return sum(branch.head.seq - branch.from_seq + 1 for branch in self.branches)
+
+    @property
     def held_seq(self) -> int:
         """The last seq up to which the log is stored without a gap, or -1."""
         return max((branch.head.seq for branch in self.branches if branch.attached), default=-1)

@@ -12,8 +12,8 @@ from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.tap_body import decode_tap
-from mesh.payments.storage.read_only import inspect_directory
 from tests.support.deadline import DEADLINE_S
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.hardware.wristbands import until_gone
 from tests.support.network.lan import Host
 from tests.support.processes.commands import READER, WRISTBAND
@@ -207,12 +207,10 @@ def stored_logs(bar: Bar) -> dict[str, list[str]]:
         ]
         for log in stores.logs()
     }
-    assert stores.problems == []
     return {log_id: entries for log_id, entries in logs.items() if len(entries) > 1}
 
 
 def stored_tap_ids(bar: Bar) -> set[str]:
     stores = inspect_directory(bar.directory)
     entries = [seen.entry for log in stores.logs() for seen in stores.entries(log)]
-    assert stores.problems == []
     return {decode_tap(e.body).tap_id.hex() for e in entries if e is not None and e.kind == Kind.TAP}

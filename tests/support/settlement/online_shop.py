@@ -15,9 +15,9 @@ from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.running.device import open_device
-from mesh.payments.storage.read_only import inspect_directory
 from mesh.shell.identity.keys import load_identity
 from tests.support.deadline import DEADLINE_S
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.network.openapi import check_shop
 from tests.support.processes.commands import CATALOGUE, SETTLEMENT, STOCK
 from tests.support.processes.deployment import create_office, enrol, publish_list, start_settlement

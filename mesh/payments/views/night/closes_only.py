@@ -23,6 +23,7 @@ BatchReader: TypeAlias = Callable[[bytes, int, int], Iterator[EntryBatch]]
 
 OPENING_ENTRIES: Final = 8
 """The first sale of a money log is nearly always among this many entries."""
+_DISTRUST_KINDS: Final = frozenset({Kind.REVOCATION, Kind.FORK_PROOF})
 
 
 def is_bulk_log(genesis: Genesis) -> bool:
@@ -61,11 +62,17 @@ def _fold_first_sale(views: DeviceViews, log_id: bytes, batches: BatchReader) ->
 
 def _fold_control(views: DeviceViews, geneses: Mapping[bytes, Genesis], batch: EntryBatch) -> None:
     views.closes.fold_postings(batch)
-    for index, (_, _, _, _, _, kind, body) in enumerate(batch.fields):
+    for index, (_, _, _, _, _, kind, _) in enumerate(batch.fields):
         if kind in REPLAYED_KINDS:
             views.fold_control(batch.front(index + 1).tail(index), geneses[batch.log_id])
+    fold_distrust(views, batch)
+
+
+def fold_distrust(views: DeviceViews, batch: EntryBatch) -> None:
+    """Apply the revocations in a batch of a control log, and its fork proofs of opened logs."""
+    for kind, body in (fields[5:] for fields in batch.fields if fields[5] in _DISTRUST_KINDS):
         with suppress(PeerError):  # Devices relay an entry with an invalid body, and ignore it.
             if kind == Kind.REVOCATION:
                 views.trust.revoke(parse_revocation(body, views.root))
-            elif kind == Kind.FORK_PROOF and (proof := check_fork_proof(body, views.root)).log_id in geneses:
+            elif views.trust.author((proof := check_fork_proof(body, views.root)).log_id) is not None:
                 views.trust.contest(proof.log_id, proof.seq)

@@ -38,6 +38,8 @@ class Finality:
     is_provisional: bool
     awaited: tuple[AwaitedDevice, ...]
     has_unsettled_decisions: bool = False
+    is_damaged: bool = False
+    """True if part of a store could not be read."""
 
     def lines(self) -> Iterator[str]:
         """Yield the note that ends a provisional text report, where a terminal still shows it."""
@@ -47,7 +49,9 @@ class Finality:
         if self.has_unsettled_decisions:
             names[WaitReason.NOT_SETTLED].append("a manager's decision")
         reasons = "; ".join(f"{reason.replace('_', ' ')}: {', '.join(names[reason])}" for reason in names)
-        if self.is_provisional:
+        if self.is_damaged:
+            yield "This report is provisional (a store is partly unreadable). See 'tapmesh log verify'."
+        elif self.is_provisional:
             yield f"This report is provisional ({reasons or 'no bars found'}). See 'tapmesh night'."
 
     def fields(self) -> dict[str, bool | list[dict[str, str]]]:

@@ -84,13 +84,12 @@ class RegisterJournal:
 
 @dataclass(frozen=True, slots=True)
 class RegisterJournals:
-    """Journals with the context needed to display them. `problems` lists read errors."""
+    """Journals with the context needed to display them."""
 
     journals: tuple[RegisterJournal, ...]
     currency: Currency
     cashiers: dict[int, str]
     """The names of current and former cashiers by number."""
-    problems: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,9 +114,7 @@ class JournalSource:
     holder: DeviceCertificate
     logs: Sequence[SourceLog]
     views: DeviceViews
-    """Only the venue configuration, the price lists and the staff lists are used."""
-    trust_in: Callable[[int], TrustView]
-    """Returns a view that covers the logs of the device with this serial."""
+    """Only the trust, the venue configuration, the price lists and the staff lists are used."""
 
     @classmethod
     def of_holdings(cls, name: str, holdings: Holdings) -> JournalSource:
@@ -127,7 +124,7 @@ class JournalSource:
             )
 
         logs = [SourceLog(log_id, genesis, partial(entries, log_id)) for log_id, genesis in holdings.geneses.items()]
-        return cls(name, holdings.certificate, logs, holdings.views, lambda serial: holdings.views.trust)
+        return cls(name, holdings.certificate, logs, holdings.views)
 
 
 def build_journals(
@@ -145,7 +142,7 @@ def build_journals(
     cashiers = cashier_names(views.staff.known())
     for register in registers:
         logs = [log for log in source.logs if log.genesis.certificate.serial == register.serial]
-        entries = _TrustedEntries(logs, source.trust_in(register.serial), views.root)
+        entries = _TrustedEntries(logs, views.trust, views.root)
         days = tuple(_reported_days(register, entries, name_of, hour_of, scope))
         earlier = [_latest_totals(logs, views.root) for logs in predecessor_logs(register, source.logs)]
         carried = carried_totals(register, earlier)

@@ -29,7 +29,7 @@ def test_entries_that_arrive_after_a_snapshot_was_opened_are_not_folded(tmp_path
     directory, band = office.write_directory(tmp_path / "office"), Wristband(venue, 1)
     band.issue(till, 500)
     store_logs(directory, till)
-    with open_stored_state(directory, office.certificate, venue.root) as state:
+    with open_stored_state(directory) as state:
         band.top_up(till, 700)
         with closing(BatchStore(directory / REPLICA_FILE, Durability.PROCESS)) as store, store.transaction():
             store.append_batch(*runs_of(till, till.head_seq), 0, verified=True)

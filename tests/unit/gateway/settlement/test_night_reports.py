@@ -23,7 +23,7 @@ from mesh.payments.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.service.night import read_night
 from mesh.payments.service.status_text import format_duration
-from mesh.payments.storage import stored_finality
+from mesh.payments.storage import stored_state
 from tests.support.factory import NOON_MS, Wristband
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.programs import eventually
@@ -86,7 +86,7 @@ def test_written_off_and_revoked_devices_are_not_awaited(event):
 
 
 def test_register_report_waits_for_acknowledgements_however_old_they_are(event, monkeypatch):
-    monkeypatch.setattr(stored_finality, "_RECENT_ENTRIES", 1)
+    monkeypatch.setattr(stored_state, "_RECENT_ENTRIES", 1)
     event.close(event.till, event.bar)
     assert "provisional (not settled: Bar F, Till)" in tapmesh("report", event.replica(), "--of", "Till")
     event.acknowledge()

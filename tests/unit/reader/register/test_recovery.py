@@ -14,7 +14,6 @@ from mesh.payments.entries.sale import Order, SaleBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import open_device
 from mesh.payments.storage.high_water import HIGH_WATER_FILE
-from mesh.payments.storage.read_only import inspect_directory
 from mesh.replication.events import BatchImported
 from mesh.shell.identity.keys import ROOT_FILE
 from mesh.shell.storage.damage import StoreMissing
@@ -24,6 +23,7 @@ from reader.register.commands import Register
 from reader.register.drawer import RegisterError, load_drawer
 from reader.register.receipt_issuer import ReceiptIssuer
 from reader.register.recovery import open_recovery
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.factory import LogWriter, Venue
 from tests.support.register.money_log import cash, line
 

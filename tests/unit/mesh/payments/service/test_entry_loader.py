@@ -20,7 +20,6 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.running.device import open_device
 from mesh.payments.service import entry_loader, spool
 from mesh.payments.service.entry_loader import load_entries
-from mesh.payments.storage.read_only import inspect_directory
 from mesh.payments.storage.salvage import SourceFile
 from mesh.replication.events import BatchImported
 from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, encode_request, import_entries, import_entries_file
@@ -28,6 +27,7 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.store import BatchStore, Durability
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import put, store_logs
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.paths import TREE
 

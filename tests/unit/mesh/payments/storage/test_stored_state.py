@@ -25,5 +25,5 @@ def test_log_that_grows_while_it_is_read_is_not_reported_as_corrupt(tmp_path, mo
         return logs
 
     monkeypatch.setattr(BatchStore, "logs", read_heads_and_append)
-    with open_stored_state(directory, gateway.certificate, venue.root) as state:
-        assert (state.corrupt_logs, state.entries) == ([], 1)
+    with open_stored_state(directory) as state:
+        assert state.entries == 1

@@ -18,7 +18,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.payments.formats.currency import Currency
-from mesh.payments.storage.register_logs import read_journals
+from mesh.payments.storage.stored_state import open_stored_state
 from mesh.payments.views.config.automerge_document import (
     CARD_ID_KEY_BYTES,
     EVENT_BYTES,
@@ -33,7 +33,7 @@ from mesh.payments.views.register.sales import (
     spreadsheet_rows,
 )
 from mesh.payments.views.register.vat import net_amounts
-from mesh.payments.views.reports.journals import UnknownRegister
+from mesh.payments.views.reports.journals import JournalSource, UnknownRegister, build_journals
 from mesh.payments.views.sales.allocation import allocate_tenders
 from mesh.payments.views.sales.log_order import money_logs
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
@@ -154,7 +154,9 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
         put(store, log, 0, 2)
         put(store, log, 3 + missing, log.head_seq, branch=1)
     store.close()
-    (journal,) = read_journals(directory, "bar a").journals
+    with open_stored_state(directory) as state:
+        source = JournalSource.of_holdings("bar-b", state)
+        (journal,) = build_journals(source, "bar a").journals
     assert journal.missing == missing
     assert [item.ties_out for item in journal.days] == [not missing]
     assert journal.days[0].day.sold_minor == 400 - 100 * missing
@@ -162,4 +164,4 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
     assert result.exit_code == (3 if missing else 0)
     assert ("DOES NOT MATCH THE SIGNED Z REPORT" in result.output) == bool(missing)
     with pytest.raises(UnknownRegister, match="'Bar A'"):
-        read_journals(directory, "Bar C")
+        build_journals(source, "Bar C")
