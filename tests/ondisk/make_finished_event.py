@@ -37,6 +37,8 @@ OFFICE_REPORTS = ("payouts claims", "payouts list", "traders list")
 class Festival(Event):
     """One trader's bar, which is also the till."""
 
+    claims = CLAIMS
+
     def office(self, *arguments):
         return self.run(*arguments, "--venue", self.directory / "office")
 
@@ -53,18 +55,26 @@ class Festival(Event):
     def open(self):
         service, ready = self.start("settlement", "settlement", *LOCAL_OPTIONS)
         gateway = self.enter_context(start_gateway(self.directory / "gateway", port_of(service), tree=self.tree))
+        self.servers = gateway, service
         self.ledger, self.network = ready["address"], (peer_option(gateway), "--no-mdns", "--interface", HOST)
-        self.bar, _ = self.start("reader", "bar", *LOCAL_OPTIONS, *self.network, f"--device=udp:{HOST}:{self.nfc_port}")
+        self.start_reader("bar", *self.network)
+
+    def start_reader(self, device, *options):
+        self.bar, _ = self.start("reader", device, *LOCAL_OPTIONS, *options, f"--device=udp:{HOST}:{self.nfc_port}")
 
     def close_night(self, number, counted):
         self.type(f"count {counted}", "report")
         self.type("close", "closed")
         self.wait_until_settled()
+        self.wait_until_complete(number)
+
+    def wait_until_complete(self, number):
         night = ("night", "--dir", self.directory / "gateway", "--night", str(number))
         eventually(lambda: run(TAPMESH, *night, tree=self.tree).returncode == 0)
 
     def import_claims(self, numbers, *guests):
-        rows = ["Armband;Kontoinhaber;IBAN;BIC;Anschrift;Spende", *(f"{numbers[one]};{CLAIMS[one]}" for one in guests)]
+        claims = (f"{numbers[guest]};{self.claims[guest]}" for guest in guests)
+        rows = ["Armband;Kontoinhaber;IBAN;BIC;Anschrift;Spende", *claims]
         (path := self.directory.with_name("claims.csv")).write_text("\n".join(rows), "utf-8")
         self.office("payouts", "import", path)
 

@@ -13,18 +13,20 @@ from tempfile import TemporaryDirectory
 import trio
 
 from mesh.node import Authority, Cursor, Entry, open_node
+from tests.support.paths import TREE
 
 HOST, KIND = "127.0.0.1", 1000
 
 
+def describe(event):
+    """Return an event as a JSON value."""
+    if isinstance(event, Entry):
+        return [event.author, event.body.decode(), event.kind, event.log_id.hex(), event.seq, event.time_ms]
+    return [event.author, type(event).__name__]
+
+
 async def read(node, cursor=None):
-    """Return the node's events as JSON values."""
-    return [
-        [one.author, one.body.decode(), one.kind, one.log_id.hex(), one.seq, one.time_ms]
-        if isinstance(one, Entry)
-        else [one.author, type(one).__name__]
-        async for one in node.read(cursor)
-    ]
+    return [describe(event) async for event in node.read(cursor)]
 
 
 async def write_mesh():
@@ -49,12 +51,12 @@ async def write_mesh():
 
 
 def record(commit, scratch, module="make_library_mesh"):
-    # The release imports this module too, and has no tests.
+    # The release imports this module too, and lacks what these need.
     from tests.ondisk.make_event import Event, save, unpack  # noqa: PLC0415
 
     (directory := scratch / "mesh").mkdir()
-    path = f"{unpack(commit, scratch / 'source')}{os.pathsep}{Path(__file__).parent}"
-    code = f"import trio, {module}; trio.run({module}.write_mesh)"
+    path = f"{unpack(commit, scratch / 'source')}{os.pathsep}{TREE}"
+    code = f"import trio; from tests.ondisk.{module} import write_mesh; trio.run(write_mesh)"
     subprocess.run([sys.executable, "-c", code], cwd=directory, env=os.environ | {"PYTHONPATH": path}, check=True)
     save(Event(directory), f"{commit}-library", ())
 

@@ -1,19 +1,79 @@
 """Stored chained logs, maps, outboxes and exchange folders open whole, and continue. See `make_chained_mesh.py`."""
 
+import json
+import os
 from contextlib import closing
 
 import pytest
+import trio
 
-from mesh.node import Authority, Entry, ExchangeResult, Retraction, open_node
+from mesh.node import Authority, Cursor, Entry, ExchangeResult, Retraction, open_node
 from mesh.node.map_store import MAPS_FILE, MapStore
 from mesh.node.member import host_of
-from tests.ondisk.make_chained_mesh import HOST, KIND
+from tests.ondisk.make_chained_mesh import read_member
+from tests.ondisk.make_library_mesh import HOST, KIND, describe, read
+from tests.support.deadline import DEADLINE_S
+from tests.support.library import run_script
 from tests.support.processes.event import unpack_event
+from tests.support.releases import unpack
+
+RELEASED_MEMBER = """
+import sys, trio, mesh.node
+
+async def main(port):
+    async with mesh.node.open_node("south", host="127.0.0.1", peers=[("127.0.0.1", int(port))]) as south:
+        stock = await south.map("stock")
+        await stock.set("beer", 22)
+        await south.wait_synced("north")
+        print(mesh.node.__file__, sorted(stock.items()), sep="\\n", flush=True)
+        await trio.sleep_forever()
+
+trio.run(main, sys.argv[1])
+"""
 
 
-@pytest.fixture
-def mesh(tmp_path):
-    return unpack_event("744f56ab-library", tmp_path).directory
+@pytest.fixture(params=["744f56ab", pytest.param("e6bce949", marks=pytest.mark.full)])
+def mesh(request, tmp_path):
+    return unpack_event(f"{request.param}-library", tmp_path).directory
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mesh", ["e6bce949"], indirect=True)
+async def test_members_read_what_the_release_read_and_the_receiver_gets_each_entry_once(mesh):
+    recorded = json.loads((mesh / "members.json").read_bytes())
+    sent = []
+
+    async def send(batch):
+        sent.extend(map(describe, batch))
+
+    async with open_node(mesh / "north", host=HOST) as north, open_node(mesh / "south", host=HOST) as south:
+        assert [await read_member(node) for node in (north, south)] == [recorded["north"], recorded["south"]]
+        unread = await read(north, Cursor(bytes.fromhex(recorded["cursor"])))
+        assert sorted(unread) == sorted([*recorded["unconfirmed"], ["west", "Revocation"]])
+        await north.forward("archive", send, follow=False)
+        assert sent == recorded["unconfirmed"]
+        await north.exchange(mesh / "folder")
+        await north.forward("archive", send, follow=False)
+        received, stored = recorded["confirmed"] + sent, await read(north)
+    trusted = [sorted(event for event in events if event[0] != "west") for events in (received, stored)]
+    assert trusted[0] == trusted[1] and len(trusted[0]) == 7 + 4
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mesh", ["e6bce949"], indirect=True)
+async def test_member_that_runs_the_release_syncs_with_this_version(mesh):
+    release = unpack("e6bce949", mesh / "release")
+    environment = os.environ | {"PYTHONPATH": str(release)}
+    expected = {"beer": 22, "water": 12, "wine": 4}
+    async with open_node(mesh / "north", host=HOST) as north:
+        stock = await north.map("stock")
+        await stock.set("water", 12)
+        with run_script(mesh, "-c", RELEASED_MEMBER, north.port, env=environment) as south:
+            await trio.to_thread.run_sync(south.expect, str(sorted(expected.items())))
+            with trio.fail_after(DEADLINE_S):
+                await north.wait_synced("south")
+        assert str(release / "mesh/node/__init__.py") in south.lines
+        assert stock == expected
 
 
 async def test_forwarding_resumes_with_the_unconfirmed_batch(mesh):

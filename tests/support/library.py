@@ -21,9 +21,9 @@ PAYMENT_MODULES = (
 )
 
 
-def save_programs(page, directory):
+def save_programs(page, directory, tree=TREE):
     """Write each code block of `page` that is labelled with a file name."""
-    text = (TREE / page).read_text("utf-8")
+    text = (tree / page).read_text("utf-8")
     for name, code in re.findall(r"^```python (\w+\.py)\n(.*?)^```", text, re.DOTALL | re.MULTILINE):
         (directory / name).write_text(code, "utf-8")
 

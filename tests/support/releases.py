@@ -14,7 +14,7 @@ from tests.support.prerequisites import unless_system
 
 EARLY_RELEASES = ("13490da", "68aeeda")
 """These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
-RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff")
+RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949")
 HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
 """Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
 
@@ -52,6 +52,7 @@ def _extract(commit, directory):
         "reader",
         "gateway",
         "docs",
+        "README.md",
         "pyproject.toml",
     )
     done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -22,6 +22,8 @@ from tests.support.processes.deployment import (
 from tests.support.processes.programs import run, run_ok, unwrap
 from tests.support.releases import RELEASES, unpack
 
+VENUE_COMMANDS = {"13490da": "mesh.cli_venue:venue", "e6bce949": "gateway.office.commands.venue:venue"}
+
 
 def snapshot(books: Path) -> Path:
     """Copy a running ledger. The `show` of 13490da reads without a transaction, and can fail during a write."""
@@ -36,15 +38,23 @@ def snapshot(books: Path) -> Path:
     return copy
 
 
+def releases_in_roles():
+    """CI runs the latest release in both roles, and the others in alternating ones. `make soak` runs the rest."""
+    for index, release in enumerate(RELEASES):
+        for older_service, role in ((False, "older gateway"), (True, "older settlement service")):
+            is_in_ci = release == RELEASES[-1] or older_service == bool(index % 2)
+            marks = () if is_in_ci else pytest.mark.soak
+            yield pytest.param(release, older_service, id=f"{role}-{release}", marks=marks)
+
+
 @pytest.mark.proves("C11")
-@pytest.mark.parametrize("release", RELEASES)
-@pytest.mark.parametrize("older_service", [False, True], ids=["older gateway", "older settlement service"])
+@pytest.mark.parametrize(("release", "older_service"), list(releases_in_roles()))
 @pytest.mark.full
 def test_both_versions_sell_replicate_and_settle_in_one_venue(
     tmp_path: Path, release: str, *, older_service: bool
 ) -> None:
     older = unpack(release, tmp_path / release)
-    older_venue = "mesh.cli_venue:venue" if release == "13490da" else "mesh.commands.venue:venue"
+    older_venue = VENUE_COMMANDS.get(release, "mesh.commands.venue:venue")
     office, books = tmp_path / "event", tmp_path / "books"
     gateway_tree, service_tree = (TREE, older) if older_service else (older, TREE)
 
@@ -77,12 +87,13 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
         assert accounts["card_liability"] == -1950 and accounts["top_up_cash"] == 3000
         assert not accounts["suspense"] and not accounts["loss"]
         new.tap("topup 99", "ben")
+        above_cap = ("sale 99", "ben") if release == "e6bce949" else ("sale 5", "anna")  # It would split a sale of 5.
         publish = ("publish", "--venue", office, "--no-mdns", peer_option(gateway))
         for tree, command, cap in ((older, older_venue, 4), (TREE, VENUE, 2)):
             run_ok(command, "edit", "--venue", office, "--per-tap-cap", str(cap), tree=tree)
             for bar in (old, new):
                 run_ok(VENUE, *publish, peer_option(bar.program))
-            assert f"EUR {cap}.00" in old.tap("sale 5", "anna")["staff"], "the edit is in force at this bar"
+            assert f"EUR {cap}.00" in old.tap(*above_cap)["staff"], "the edit is in force at this bar"
             assert f"EUR {cap}.00" in new.tap("sale 99", "ben")["staff"], "this is too much to split"
         if release == "13490da":
             refused = run(VENUE, "edit", "--newest-rules", "--venue", office)

@@ -43,11 +43,14 @@ class Event(ExitStack):
     def type(self, line, event="amber"):
         return self.bar.request(line, event)
 
+    def present(self, wristband):
+        options = ("--port", self.nfc_port, "--image", self.directory / wristband, "--json")
+        return Program(TAPMESH, "wristband", "run", *options, tree=self.tree)
+
     def tap(self, order, wristband):
         """Pay an order with a wristband, and return its new balance in cents."""
-        options = ("--port", self.nfc_port, "--image", self.directory / wristband, "--json")
         self.type(order)
-        with Program(TAPMESH, "wristband", "run", *options, tree=self.tree):
+        with self.present(wristband):
             verdict = self.bar.until("green", "red")
         assert verdict["event"] == "green", verdict
         until_gone(self.bar)

@@ -83,15 +83,12 @@ def tap(reader, order, image):
     return outcome.get("wristband")
 
 
-class PageVisitor(Guest):
-    """Fills in the forms of the running guest page."""
+class PageClient(Guest):
+    """Fills in the forms of the running guest page, and signs in with the fields in `credentials`."""
 
-    def __init__(self, festival, number):
-        with open_holdings(festival.gate) as holdings:
-            card = find_wristband(number, holdings.views.cards.cards())
-        code = access_code(read_page_settings(festival.page_settings).access_key, card)
-        super().__init__(SimpleNamespace(credentials=lambda band: {"number": number, "code": code}))
-        self._port = festival.page_port
+    def __init__(self, port, credentials):
+        super().__init__(SimpleNamespace(credentials=lambda band: credentials))
+        self._port = port
 
     def request(self, method, path="/", body=b""):
         with closing(HTTPConnection(HOST, self._port, timeout=DEADLINE_S)) as connection:
@@ -102,6 +99,16 @@ class PageVisitor(Guest):
 
     def sees(self, text):
         eventually(lambda: text in self.sign_in().text)
+
+
+class PageVisitor(PageClient):
+    """Signs in with a wristband's number and its access code."""
+
+    def __init__(self, festival, number):
+        with open_holdings(festival.gate) as holdings:
+            card = find_wristband(number, holdings.views.cards.cards())
+        code = access_code(read_page_settings(festival.page_settings).access_key, card)
+        super().__init__(festival.page_port, {"number": number, "code": code})
 
 
 @contextmanager
