@@ -13,7 +13,8 @@ import statistics
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -68,18 +69,8 @@ class SyncBenchmark:
 
     def run_round(self) -> SyncRound:
         """Replicate everything once. Raise `LocalError` if the receiver's counts differ from the workload's."""
-        command = [sys.executable, *_PROCESS, "send", str(self._sender)]
-        serving = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        assert serving.stdin is not None and serving.stdout is not None
-        try:
-            ready = json.loads(serving.stdout.readline())
-            received, bare = (self._receive(mode, ready["port"], ready["digest"]) for mode in ("receive", "bare"))
-            serving.stdin.close()
-            sent = json.loads(serving.stdout.readline())
-        finally:
-            serving.stdin.close()
-            serving.wait()
-            serving.stdout.close()
+        with serve_logs(self._sender) as sent:
+            received, bare = (self._receive(mode, sent["port"], sent["digest"]) for mode in ("receive", "bare"))
         expected = {"entries": self._size.entries, "cards": self._size.cards, "conflicts": self._size.clones}
         actual = {key: received[key] for key in expected}
         if actual != expected:
@@ -93,6 +84,21 @@ class SyncBenchmark:
 
     def summary(self, rounds: list[SyncRound]) -> dict[str, Any]:
         return _summarise(self._size, rounds, self._entry_bytes)
+
+
+@contextmanager
+def serve_logs(directory: Path) -> Iterator[dict[str, Any]]:
+    """Run a peer that serves the logs in `directory`. Yield its report, which gains its peak memory after the block."""
+    command = [sys.executable, *_PROCESS, "send", str(directory)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as peer:
+        assert peer.stdin is not None and peer.stdout is not None
+        report = json.loads(peer.stdout.readline())
+        try:
+            yield report
+        finally:
+            peer.stdin.close()
+            last_line = peer.stdout.read()
+        report.update(json.loads(last_line))
 
 
 def _run_worker(*arguments: str) -> dict[str, Any]:

@@ -11,7 +11,6 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
@@ -19,6 +18,7 @@ from typing import Any, Final
 
 from mesh.bench.disk import BenchDisk, scratch_directory
 from mesh.bench.machine import describe_machine
+from mesh.bench.sync import serve_logs
 from mesh.bench.tap_process import ReaderJob
 from mesh.bench.workload import EVENT, BenchVenue, BenchWristband, WorkloadSize
 from mesh.bench.wristband import CARD_MAC_KEY
@@ -70,8 +70,8 @@ def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[st
         if len(wristbands) < workload.taps:
             raise LocalError(f"each tap needs its own wristband, but there are only {len(wristbands)}: increase --held")
         venue.fill(sender, _scale(workload.arriving), workload.seed + 1)
-        with _serving(sender) as port:
-            return _summarise(workload, list(_run_readers(venue, port, wristbands, workload, report)))
+        with serve_logs(sender) as peer:
+            return _summarise(workload, list(_run_readers(venue, peer["port"], wristbands, workload, report)))
 
 
 def _scale(entries: int) -> WorkloadSize:
@@ -81,19 +81,6 @@ def _scale(entries: int) -> WorkloadSize:
 def _card_id(workload: TapWorkload, serial: bytes) -> bytes:
     image = blank_image(serial, workload.chip)
     return card_id(CARD_ID_KEY, image.uid, KEYED_SERIAL if workload.is_keyed else image.serial)
-
-
-@contextmanager
-def _serving(directory: Path) -> Iterator[int]:
-    """Run a peer that serves the logs in `directory`, and yield its port."""
-    command = [sys.executable, "-m", "mesh.bench.sync_process", "send", str(directory)]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as peer:
-        assert peer.stdin is not None and peer.stdout is not None
-        try:
-            yield json.loads(peer.stdout.readline())["port"]
-        finally:
-            peer.stdin.close()
-            peer.stdout.read()
 
 
 def _run_readers(

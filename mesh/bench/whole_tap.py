@@ -22,7 +22,7 @@ from mesh.bench.pn532 import IN_COMMUNICATE_THRU, IN_LIST_PASSIVE_TARGET, HostCo
 from mesh.bench.serial_line import PtyBoard
 from mesh.bench.tap import quantiles_ms
 from mesh.demo import processes
-from mesh.demo.event import LOOPBACK
+from mesh.demo.event import ANY_PORT, LOOPBACK
 from mesh.demo.phone import browse, find_browser
 from mesh.demo.processes import DemoFailed, event
 from mesh.errors import LocalError
@@ -92,12 +92,12 @@ async def _run_register(
 ) -> list[dict[str, float]]:
     device = await _enrol_register(scratch, is_keyed=workload.is_keyed)
     options = ("--dir", device, "--device", f"tty:{line.path}:pn532", "--screen", "0", "--json", "--until-eof")
-    local = ("--interface", LOOPBACK, "--listen", f"{LOOPBACK}:0", "--no-mdns")
+    local = ("--interface", LOOPBACK, "--listen", ANY_PORT, "--no-mdns")
     module = "mesh.bench.flash_process" if workload.disk is BenchDisk.FLASH else "mesh"
     taps: list[dict[str, float]] = []
-    async with processes.open_processes(lambda child, output: None) as group:
+    async with processes.open_processes() as group:
         reader = await group.start("the reader", "reader", "run", *options, *local, module=module)
-        address = (await reader.expect(event("screen"), "it serves its page")).fields["address"]
+        address = (await reader.expect("screen")).fields["address"]
         group.nursery.start_soon(browse, browser, address, scratch / "browser", (1280, 800))
         counter = _Counter(reader, line, workload.chip, random.Random(workload.seed))
         await counter.wait_for_page()
@@ -140,7 +140,7 @@ class _Counter:
         board, chip = self._line.board, ActiveChip(self._wristband)
         gone_at_poll = board.commands[IN_LIST_PASSIVE_TARGET] + MISSES_TO_BE_GONE + 1
         since = await self._reader.send_line(order)
-        await self._reader.expect(event("amber", notice="armed"), "it waits for a wristband", since=since)
+        await self._reader.expect("amber", notice="armed", since=since)
         with trio.move_on_after(processes.WAIT_S_MAX):
             while board.commands[IN_LIST_PASSIVE_TARGET] < gone_at_poll:  # noqa: ASYNC110 - counted in another thread
                 await trio.sleep(0.01)
@@ -148,7 +148,7 @@ class _Counter:
         board.history.clear()
         entered_s, entered_at = time.monotonic(), trio.current_time()
         board.chip = present_chip(chip.image, chip.transceive)
-        result = await self._reader.expect(lambda line: line.event in {"green", "red"}, "a tap ended", since=since)
+        result = await self._reader.expect("green", "red", since=since)
         board.chip, self._wristband, commands = None, chip.image, _commands_of_tap(list(board.history))
         if result.event == "red":
             raise LocalError(f"the measurement is invalid, a tap was refused: {result.fields['staff']}")

@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo_lines, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.demo.event import LOOPBACK
 from mesh.demo.festival.server import FestivalServer
@@ -20,9 +20,9 @@ from mesh.demo.festival.site import LEDGER, ZONES
 from mesh.demo.fiscal_play import PANELS as FISCAL_PANELS
 from mesh.demo.fiscal_play import play_day
 from mesh.demo.phone import local_address
-from mesh.demo.play import PANELS, last_line, play_demo, raise_for_failures
+from mesh.demo.play import PANELS, play_demo
 from mesh.demo.processes import DemoFailed
-from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage, open_stage
+from mesh.demo.stage import LineStage, PanelStage, Stage
 from mesh.demo.watch import play_script
 from mesh.shell.system.output import Output
 
@@ -67,34 +67,20 @@ def demo(  # noqa: PLR0913 - one parameter per option
     """
     _require_one_mode(play=play, keyed=keyed, watch=watch, fiscal=fiscal, phone=phone, no_courier=no_courier)
     panels = FISCAL_PANELS if fiscal else (*ZONES, LEDGER) if play or watch else PANELS
-    stage: Stage = (
-        SilentStage() if as_json else PanelStage(panels) if verbose and sys.stdout.isatty() else LineStage(verbose)
-    )
+    stage = Stage() if as_json else PanelStage(panels) if verbose and sys.stdout.isatty() else LineStage(verbose)
     if play or watch:
-        with exit_on_error(), open_stage(stage):
+        with exit_on_error(), stage.showing():
             trio.run(_until_signal, partial(_run_festival, seed, stage, Output(as_json), is_scripted=watch))
-        return
-    if fiscal:
-        _run_fiscal_demo(seed, stage, as_json=as_json)
         return
     is_interactive = sys.stdout.isatty() and not as_json
     phone_at = (local_address() if is_interactive else LOOPBACK) if phone else None
+    play_clone = partial(play_demo, out=out, with_courier=not no_courier, phone_at=phone_at, keyed=keyed)
     with exit_on_error():
-        work = partial(play_demo, seed, stage, with_courier=not no_courier, phone_at=phone_at, keyed=keyed)
-        result = run_interruptible(work)
-        if result.proof is not None:
-            (out / "case.cbor").write_bytes(result.proof)
-            (out / "venue.pem").write_bytes(result.root_pem)
-        if as_json:
-            click.echo(json.dumps(result.figures))
-        else:
-            echo("")
-            if no_courier:
-                echo("Without a courier, the clone was detected only when the gateway connected.")
-            if result.proof is not None:
-                echo(f"Proof of the double spend: {out / 'case.cbor'}, verifiable with {out / 'venue.pem'} alone.")
-            echo(last_line(result.figures))
-        raise_for_failures(result)
+        with stage.showing():
+            result = run_interruptible(partial(play_day if fiscal else play_clone, seed, stage))
+        echo_lines([json.dumps(result.figures)] if as_json else ["", *result.summary])
+        if failed := [name for name, passed in result.checks.items() if not passed]:
+            raise DemoFailed("these checks failed: " + "; ".join(failed))
 
 
 def _require_one_mode(**modes: bool) -> None:
@@ -128,18 +114,3 @@ async def _run_festival(seed: int, stage: Stage, output: Output, *, is_scripted:
             output.emit("festival", None, address=address, directory=str(server.festival.programs.site))
             stage.act(f"Open {address}")
             stage.narrate("Ctrl-C stops the festival, and deletes its data.")
-
-
-def _run_fiscal_demo(seed: int, stage: Stage, *, as_json: bool) -> None:
-    with exit_on_error():
-        result = run_interruptible(partial(play_day, seed, stage))
-        if as_json:
-            click.echo(json.dumps(result.figures))
-        else:
-            echo("")
-            for name, passed in result.checks.items():
-                echo(f"{'passed' if passed else 'FAILED'}  {name}")
-            echo(result.last_line)
-        failed = [name for name, passed in result.checks.items() if not passed]
-        if failed:
-            raise DemoFailed("these checks failed: " + "; ".join(failed))

@@ -1,144 +1,71 @@
-"""The clone demo's venue: its devices, wristbands, prices and zones."""
+"""What every demo's event has in common: its devices, their directories and ports, and its creation."""
 
 from __future__ import annotations
 
 import random
 import socket
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping
 from itertools import islice
 from pathlib import Path
-from typing import Final
-
-import trio
+from typing import Final, NamedTuple
 
 from mesh.core.kinds import Role
-from mesh.demo.processes import DemoFailed, run
+from mesh.demo.processes import DemoFailed
 from mesh.office.key_rollout import turn_on
-from mesh.office.venue import accept_response, build_bootstrap, enrol
+from mesh.office.settings import new_event_fields
+from mesh.office.venue import accept_response, build_bootstrap, create_venue, enrol
 from mesh.payments.formats.currency import currency_of
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 from mesh.shell.identity.enrolment import make_device
-from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.keys import ROOT_FILE, load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
 
 NORTH: Final = "north"
 SOUTH: Final = "south"
+OFFICE: Final = "Office"
 LOOPBACK: Final = "127.0.0.1"
-CURRENCY: Final = "EUR"
-PER_TAP_CAP: Final = "50.00"
-PRICES_MINOR: Final = (350, 450, 650, 800)
-TOP_UPS_MINOR: Final = (3000, 4000, 5000)
-CLONE_PRICE_MINOR: Final = (650, 500, 700, 800)
-"""Prices for the double spend. The default seed selects the first."""
+ANY_PORT: Final = f"{LOOPBACK}:0"
+_CURRENCY: Final = "EUR"
+_PER_TAP_CAP: Final = "50.00"
 _WRISTBAND_PORTS: Final = range(10_000, 20_000)
 """Below the ephemeral port range."""
+_Configure = Callable[[Path], Awaitable[None]]
 
 
-@dataclass(frozen=True, slots=True)
-class DemoReader:
-    """A reader in the demo. It polls for emulated wristbands on the UDP `port`."""
+class Device(NamedTuple):
+    """A device's role, and the zone in which it starts. A settlement service has none."""
 
-    name: str
-    zone: str
-    port: int
-    directory: Path
-
-    @property
-    def antenna(self) -> str:
-        return f"udp:{LOOPBACK}:{self.port}"
+    role: Role
+    zone: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class DemoWristband:
-    name: str
-    image: Path
-    serial: str
-    top_up_minor: int
+def directory_of(site: Path, name: str) -> Path:
+    return site / name.lower().replace(" ", "-")
 
 
-@dataclass(frozen=True, slots=True)
-class DemoEvent:
-    directory: Path
-    readers: dict[str, DemoReader]
-    wristbands: list[DemoWristband]
-    courier: Path
-    gateway: Path
-    settlement: Path
-    root: Path
-    clone_price_minor: int
-    prices_minor: list[int]
-
-    def readers_in(self, zone: str) -> tuple[str, ...]:
-        return tuple(reader.name for reader in self.readers.values() if reader.zone == zone)
+def root_certificate(site: Path) -> Path:
+    return directory_of(site, OFFICE) / AUTHORITY_DIRECTORY / ROOT_FILE
 
 
-def plan_event(directory: Path, seed: int) -> DemoEvent:
-    """Choose free ports, and derive wristband serial numbers and amounts from `seed`."""
-    rng = random.Random(seed)
-    names = {"Till": NORTH, "Bar A": NORTH, "Bar B": NORTH, "Bar C": SOUTH, "Bar D": SOUTH}
-    ports = free_udp_ports(len(names))
-    readers = {
-        name: DemoReader(name, zone, port, directory / name.lower().replace(" ", "-"))
-        for (name, zone), port in zip(names.items(), ports, strict=True)
-    }
-    wristbands = [
-        DemoWristband(
-            f"wristband {number}", directory / f"band-{number}.json", rng.randbytes(8).hex(), rng.choice(TOP_UPS_MINOR)
-        )
-        for number in range(1, 5)
-    ]
-    return DemoEvent(
-        directory=directory,
-        readers=readers,
-        wristbands=wristbands,
-        courier=directory / "courier",
-        gateway=directory / "gateway",
-        settlement=directory / "settlement",
-        root=directory / "venue" / "authority" / "root.pem",
-        clone_price_minor=CLONE_PRICE_MINOR[(seed - 1) % len(CLONE_PRICE_MINOR)],
-        prices_minor=[rng.choice(PRICES_MINOR) for _ in range(8)],
-    )
+async def create_event(
+    site: Path, devices: Mapping[str, Device], configure: _Configure | None = None, *, keyed: bool = False
+) -> None:
+    """Create an event and its devices in the directory `site`. Working in this process saves a start per command.
 
-
-async def set_up(event: DemoEvent, *, keyed: bool = False) -> None:
-    """Create the venue and the wristbands, enrol every device and distribute the certificates."""
-    venue = str(event.directory / "venue")
-    zones = ("--zone", NORTH, "--zone", SOUTH)
-    await run(
-        "venue", "init", venue, "--name", "Riverside", "--currency", CURRENCY, *zones, "--per-tap-cap", PER_TAP_CAP
-    )
+    `configure` is called with the office's directory. The devices then receive everything that the office has signed.
+    """
+    venue, zones = directory_of(site, OFFICE), sorted({device.zone for device in devices.values() if device.zone})
+    await create_venue(venue, OFFICE, new_event_fields("Riverside Festival", _CURRENCY, zones, _PER_TAP_CAP, None))
     if keyed:
-        await turn_on(Path(venue))
-    async with trio.open_nursery() as nursery:
-        for wristband in event.wristbands:
-            chip = ("--chip", "ntag424") if keyed else ("--serial", wristband.serial)
-            nursery.start_soon(run, "wristband", "new", str(wristband.image), *chip)
-        devices = _devices(event)
-        await enrol_devices(Path(venue), devices)
-        await load_devices(Path(venue), (directory for directory, _ in devices.values()))
-
-
-def _devices(event: DemoEvent) -> dict[str, tuple[Path, set[Role]]]:
-    return {reader.name: (reader.directory, {Role.READER}) for reader in event.readers.values()} | {
-        "Till": (event.readers["Till"].directory, {Role.READER, Role.TILL}),
-        "Courier": (event.courier, {Role.COURIER}),
-        "Gateway": (event.gateway, {Role.GATEWAY}),
-        "Settlement": (event.settlement, {Role.SETTLEMENT}),
-    }
-
-
-async def enrol_devices(venue: Path, devices: Mapping[str, tuple[Path, set[Role]]]) -> None:
-    """Do the work of `venue enrol` in this process, which saves a process start per device."""
-    for name, (directory, roles) in devices.items():
-        _, response = await enrol(venue, make_device(directory, name), frozenset(roles))
-        accept_response(directory, response)
-
-
-async def load_devices(venue: Path, directories: Iterable[Path]) -> None:
-    """Give devices everything that the office has signed, as `device load` does."""
+        await turn_on(venue)  # Later it would wait for every enrolled register to report its version.
+    for name, device in devices.items():
+        _, response = await enrol(venue, make_device(directory_of(site, name), name), frozenset({device.role}))
+        accept_response(directory_of(site, name), response)
+    if configure is not None:
+        await configure(venue)
     batches = await build_bootstrap(venue)
-    for directory in directories:
-        import_bootstrap(load_identity(directory), batches)
+    for name in devices:
+        import_bootstrap(load_identity(directory_of(site, name)), batches)
 
 
 def free_udp_ports(count: int) -> list[int]:
@@ -165,4 +92,4 @@ def _reserve_port(port: int) -> bool:
 
 
 def format_money(minor: int) -> str:
-    return currency_of(CURRENCY).format(minor)
+    return currency_of(_CURRENCY).format(minor)

@@ -11,7 +11,7 @@ from typing import Any
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.demo.acts import READERS, DemoObservations
-from mesh.demo.event import DemoEvent
+from mesh.demo.event import directory_of
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.running.device import open_device
 from mesh.payments.service.cases import open_cases
@@ -37,11 +37,11 @@ class ReaderLogs:
         return {tap_id.hex(): amount for tap_id, (_, amount) in self.taps.items()}
 
 
-def read_reader_logs(event: DemoEvent) -> ReaderLogs:
+def read_reader_logs(site: Path) -> ReaderLogs:
     taps: dict[bytes, tuple[Operation, int]] = {}
     heads: dict[str, tuple[int, str]] = {}
     for name in READERS:
-        directory = event.readers[name].directory
+        directory = directory_of(site, name)
         root = load_identity(directory).root
         with closing(BatchStore(directory / OWN_FILE, Durability.POWER_CUT, read_only=True)) as store:
             for log in store.logs():
@@ -69,12 +69,12 @@ def export_proofs(directory: Path) -> list[bytes]:
         return [prove_case(case, source.root).data for case in find_cases(source)]
 
 
-def double_spends(event: DemoEvent, observed: DemoObservations) -> list[dict[str, Any]]:
+def double_spends(site: Path, observed: DemoObservations) -> list[dict[str, Any]]:
     """Verify the proofs at Bar A and Bar C, and report each bar's delay from courier contact to detection."""
     by_wristband: dict[bytes, dict[str, Any]] = {}
     for bar in ("Bar A", "Bar C"):
-        root = load_identity(event.readers[bar].directory).root
-        for body in _stored_proofs(event.readers[bar].directory):
+        root = load_identity(directory_of(site, bar)).root
+        for body in _stored_proofs(directory_of(site, bar)):
             proof = verify_proof(body, root)
             spend = by_wristband.setdefault(
                 proof.card,

@@ -5,19 +5,30 @@ from __future__ import annotations
 import json
 import shutil
 from dataclasses import dataclass, field
+from random import Random
 from typing import Any, Final
 
 import trio
 
-from mesh.demo.acts import LOOPBACK_OPTIONS, SEPARATE_ZONES
-from mesh.demo.event import LOOPBACK, format_money
-from mesh.demo.fiscal_event import FIELD, REGISTERS, VILLAGE, VOUCHER_MINOR, FiscalEvent, set_up, set_up_company
+from mesh.demo.event import LOOPBACK, OFFICE, create_event, format_money
+from mesh.demo.fiscal_event import (
+    DEVICES,
+    REGISTERS,
+    VILLAGE,
+    VOUCHER_MINOR,
+    configure_venue,
+    random_order,
+    set_up_company,
+)
 from mesh.demo.fiscal_printer import DemoPrinter
-from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, LineMatcher, OutputLine, ProcessGroup, event, run
+from mesh.demo.launcher import SEPARATE_ZONES, Launcher
+from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, event, run, run_json
 from mesh.demo.shifted_clock import set_clock_offset
 from mesh.demo.stage import Stage
+from mesh.office.lists import make_vouchers
 
 BURNT_BAR: Final = "Bar C"
+SURVIVORS: Final = tuple(name for name in REGISTERS if name != BURNT_BAR)
 NEIGHBOUR: Final = "Bar B"
 PRINTING_BAR: Final = "Bar A"
 API: Final = "Fiscal API"
@@ -33,11 +44,9 @@ _DECLARATION_S_MAX: Final = 90.0
 class FiscalDemo:
     """The demo's running processes, and the observations needed for the final checks."""
 
-    event: FiscalEvent
+    launcher: Launcher
     stage: Stage
-    children: ProcessGroup
-    registers: dict[str, ChildProcess] = field(default_factory=dict)
-    others: dict[str, ChildProcess] = field(default_factory=dict)
+    rng: Random
     replicated: int = 0
     """Number of the burnt register's sales that its neighbour stores."""
     undeclared: int = 0
@@ -55,11 +64,16 @@ class FiscalDemo:
     exempt: list[tuple[str, int]] = field(default_factory=list)
     """(register, receipt number) of the sales that were scripted to have a deposit or a tip."""
     _upstream: str = ""
+    _hours: int = 0
     _printer: DemoPrinter = field(default_factory=DemoPrinter)
+
+    @property
+    def _children(self) -> dict[str, ChildProcess]:
+        return self.launcher.children
 
     def paid(self, name: str) -> list[dict[str, Any]]:
         """Return the `paid` event of each sale and refund that the register displayed."""
-        return [line.fields for line in self.registers[name].output if line.event == "paid"]
+        return [line.fields for line in self._children[name].output if line.event == "paid"]
 
     def sold(self, name: str) -> list[tuple[int, int]]:
         """Return (receipt number, amount) for each of them."""
@@ -72,25 +86,27 @@ class FiscalDemo:
         self.stage.act("0. A festival in France, where every sale must enter a fiscal journal")
         self.stage.narrate("An agent sends each sale to a fiscal API. Here that is a strict mock: nothing is declared.")
         self.stage.narrate("The demo advances its processes' clocks, so the day takes a minute.")
-        await set_up(self.event)
-        await self._printer.start(self.children.nursery)
-        self.others[API] = await self.children.start(API, "--port", "0", "--json", module="gateway.fiscal_trial")
+        await create_event(self.launcher.site, DEVICES, configure_venue)
+        self.launcher.clock_file = self.launcher.site / "hours"
+        set_clock_offset(self.launcher.clock_file, 0)
+        await self._printer.start(self.launcher.group.nursery)
+        self._children[API] = await self.launcher.group.start(API, "--port=0", "--json", module="gateway.fiscal_trial")
         await self._set_up_agent()
-        service = await self._start("Settlement", "settlement", "run", "--listen", f"{LOOPBACK}:0", "--json")
-        self._upstream = service.fields["address"]
-        await self._start("Agent", "fiscal", "run", "--json")
+        self._upstream = (await self.launcher.start_device("Settlement"))["address"]
+        await self._start_agent()
         self.stage.narrate("The API keeps a separate signature-chained journal for each register.")
 
     async def sell_online(self) -> None:
         self.stage.act("1. Three registers sell")
-        await self._start_gateway("Gateway", FIELD)
+        await self._start_gateway("Gateway")
         async with trio.open_nursery() as nursery:
             for name in REGISTERS:
                 nursery.start_soon(self._start_register, name)
         await self._sell_exempt(PRINTING_BAR, "order 2 Beer, 1 Crepe")
         await self._print(1, copy=0)
         self.stage.narrate(f"{PRINTING_BAR} sells a crepe and two beers with cup deposits, and prints the receipt.")
-        await self._check_out(NEIGHBOUR, "order 2 Crepe", f"voucher {self.event.voucher_number()}", "cash")
+        vouchers = await make_vouchers(self.launcher.directory(OFFICE), 1, str(VOUCHER_MINOR / 100))
+        await self._check_out(NEIGHBOUR, "order 2 Crepe", f"voucher {vouchers.numbers[0]}", "cash")
         self.stage.narrate(f"{NEIGHBOUR} takes a voucher of {format_money(VOUCHER_MINOR)} and the rest in cash.")
         await self._sell_exempt(BURNT_BAR, "order 1 Lemonade, tip 1.00")
         self.stage.narrate(f"{BURNT_BAR} gets a tip.")
@@ -99,7 +115,7 @@ class FiscalDemo:
 
     async def lose_the_internet(self) -> None:
         self.stage.act("2. The internet connection fails, and stays down for 23 hours")
-        await self.others.pop("Gateway").stop()
+        await self._children["Gateway"].stop()
         await self._refund(PRINTING_BAR, 1, "crepe")
         await self._print(1, copy=1)
         self.stage.narrate(f"{PRINTING_BAR} refunds the crepe alone, and reprints the first receipt as a duplicate.")
@@ -118,8 +134,8 @@ class FiscalDemo:
         # One agent will declare the original, and its replacement this refund.
         await self._refund(BURNT_BAR, 2, "lemonade")
         await self._wait_until_replicated()
-        await self.registers[BURNT_BAR].kill()
-        shutil.rmtree(self.event.device_directory(BURNT_BAR))
+        await self._children[BURNT_BAR].kill()
+        shutil.rmtree(self.launcher.directory(BURNT_BAR))
         self.stage.screen(BURNT_BAR, "destroyed, with all its data", "red")
         offline = self.sold(BURNT_BAR)[_SOLD_ONLINE:]
         self.undeclared, amount = len(offline), format_money(sum(minor for _, minor in offline))
@@ -130,44 +146,38 @@ class FiscalDemo:
 
     async def courier_comes(self) -> None:
         """Wait for the registers' deadline warnings, then send a courier to a gateway that is online."""
-        survivors = [name for name in REGISTERS if name != BURNT_BAR]
-        marks = {name: len(self.registers[name].output) for name in survivors}
+        marks = {name: len(self._children[name].output) for name in SURVIVORS}
         await self._advance_clocks(23)
         self.stage.act("4. A courier arrives after 23 hours, just within the API's 24-hour deadline")
-        for name in survivors:
-            await self.registers[name].expect(
-                _fiscal_notice("call a courier, by"), "a courier must come", since=marks[name]
-            )
+        for name in SURVIVORS:
+            await self._children[name].expect("fiscal", level="warning", since=marks[name])
             self.warned.add(name)
             await self._sell(name)
         self.stage.narrate("The registers have warned their staff of the deadline, and are still selling.")
-        await self._start("Courier", "courier", "run", "--zone", FIELD, SEPARATE_ZONES, *LOOPBACK_OPTIONS)
-        for name in survivors:
-            await self.others["Courier"].expect(event("in_step", peer=name), f"it is in sync with {name}")
+        await self.launcher.start_device("Courier", SEPARATE_ZONES)
+        await self.launcher.wait_until_synced("Courier", SURVIVORS)
         self.stage.narrate(f"The courier takes every log, including {BURNT_BAR}'s, to the village, which is online.")
         await self._control_api(f"always slow {CALL_MS}")
-        await self._start_gateway("Village", VILLAGE)
-        mark = await self.others["Courier"].send_line(f"walk {VILLAGE}")
-        await self.others["Courier"].expect(event("in_step", peer="Village"), "it is in sync there", since=mark)
+        await self._start_gateway("Village")
+        mark = await self._children["Courier"].send_line(f"walk {VILLAGE}")
+        await self.launcher.wait_until_synced("Courier", ["Village"], mark)
 
     async def lose_the_agent(self) -> None:
         """Destroy the agent and its state with a replayed request in flight, then let a new agent take over."""
         self.stage.act("5. The agent and its files are lost while it declares the offline sales")
-        agent, api = self.others["Agent"], self.others[API]
+        agent, api = self._children["Agent"], self._children[API]
         # This register has two later receipts, so the replay is unfinished whatever the other registers do.
         middle = self.sold(BURNT_BAR)[2][0]
-        await agent.expect(
-            event("declared", register=BURNT_BAR, receipt=middle), f"receipt {middle} of {BURNT_BAR} is declared"
-        )
-        await api.expect(event("waits"), "a request is in flight", since=len(api.output))
+        await agent.expect("declared", register=BURNT_BAR, receipt=middle)
+        await api.expect("waits", since=len(api.output))
         await agent.kill()
-        shutil.rmtree(self.event.device_directory("Settlement") / "fiscal")
+        shutil.rmtree(self.launcher.directory("Settlement") / "fiscal")
         self.pending_at_kill = self._count_pending(await self.journal())
         self.stage.screen("Agent", "lost while a request was in flight", "red")
         self.stage.narrate(f"{self.pending_at_kill} receipts and copies are pending, and a request is unanswered.")
         self.stage.narrate("A new agent runs 'fiscal setup' and 'fiscal run --take-over'.")
         await self._set_up_agent()
-        await self._start("Agent", "fiscal", "run", "--take-over", "--json")
+        await self._start_agent("--take-over")
         await self._wait_until_declared()
         self.stage.narrate("It has read the API's journal, and sent only what was missing there.")
 
@@ -175,13 +185,10 @@ class FiscalDemo:
         """Reconnect the gateway and wait for the registers to clear their warnings."""
         self.stage.act("6. The internet is back")
         await self._control_api("well")
-        survivors = [name for name in REGISTERS if name != BURNT_BAR]
-        marks = {name: len(self.registers[name].output) for name in survivors}
-        await self._start_gateway("Gateway", FIELD)
-        for name in survivors:
-            await self.registers[name].expect(
-                _fiscal_notice("sell as usual"), "all sales are declared", since=marks[name]
-            )
+        marks = {name: len(self._children[name].output) for name in SURVIVORS}
+        await self._start_gateway("Gateway")
+        for name in SURVIVORS:
+            await self._children[name].expect("fiscal", level="info", since=marks[name])
             self.reopened.add(name)
             await self._sell(name)
         await self._wait_until_declared()
@@ -191,50 +198,37 @@ class FiscalDemo:
 
     async def journal(self) -> list[dict[str, Any]]:
         """Fetch each register's journal from the mock API, which also verifies the signature chains."""
-        mark = await self.others[API].send_line("journal")
-        line = await self.others[API].expect(event("journal"), "it has a journal", since=mark)
-        systems: list[dict[str, Any]] = line.fields["systems"]
+        systems: list[dict[str, Any]] = (await self._children[API].ask("journal", "journal")).fields["systems"]
         return systems
 
     async def systems(self) -> dict[str, str]:
         """Return register names by the id of their system in the fiscal API."""
-        rows = json.loads(
-            await run("fiscal", "status", "--dir", str(self.event.device_directory("Settlement")), "--json")
-        )
+        rows = await run_json("fiscal", "status", "--dir", self.launcher.directory("Settlement"))
         return {row["system"]: row["register"] for row in rows}
 
-    async def _start(self, name: str, *command: str) -> OutputLine:
-        """Start a device's process on the shifted clock and return its `ready` event."""
-        hours = str(self.event.clock_file)
-        dir_option = ("--dir", str(self.event.device_directory("Settlement" if name == "Agent" else name)))
-        child = await self.children.start(name, hours, *command, *dir_option, module="mesh.demo.shifted_clock")
-        (self.registers if name in REGISTERS else self.others)[name] = child
-        return await child.expect(event("ready"), "it is ready")
+    async def _start_agent(self, *options: str) -> None:
+        await self.launcher.start("Agent", "fiscal", "run", "--dir", self.launcher.directory("Settlement"), *options)
 
     async def _set_up_agent(self) -> None:
-        api = (await self.others[API].expect(event("listening"), "it is listening")).fields
+        api = (await self._children[API].expect("listening")).fields
         address = f"http://{LOOPBACK}:{api['port']}"
-        await set_up_company(self.event, address, api["group"]["key"], api["group"]["secret"])
+        await set_up_company(self.launcher.site, address, api["group"]["key"], api["group"]["secret"])
 
     async def _start_register(self, name: str) -> None:
         printer = ("--printer", self._printer.address) if name == PRINTING_BAR else ()
-        await self._start(
-            name, "reader", "run", "--zone", FIELD, SEPARATE_ZONES, "--device", "none", *printer, *LOOPBACK_OPTIONS
-        )
-        await self.registers[name].send_line("float 100")
+        await self.launcher.start_device(name, SEPARATE_ZONES, "--device", "none", *printer)
+        await self._children[name].send_line("float 100")
 
-    async def _start_gateway(self, name: str, zone: str) -> None:
-        await self._start(name, "gateway", "run", "--zone", zone, "--upstream", self._upstream, *LOOPBACK_OPTIONS)
+    async def _start_gateway(self, name: str) -> None:
+        await self.launcher.start_device(name, "--upstream", self._upstream)
 
     async def _check_out(self, name: str, *commands: str) -> int:
         """Type an order and its payments, and return the receipt number."""
-        register = self.registers[name]
-        mark = await register.send_line("\n".join(commands))
-        receipt: int = (await register.expect(event("paid"), f"'{commands[0]}' is paid", since=mark)).fields["receipt"]
+        receipt: int = (await self._children[name].ask("\n".join(commands), "paid")).fields["receipt"]
         return receipt
 
     async def _sell(self, name: str) -> None:
-        await self._check_out(name, self.event.random_order(), "cash")
+        await self._check_out(name, random_order(self.rng), "cash")
 
     async def _sell_exempt(self, name: str, order: str) -> None:
         self.exempt.append((name, await self._check_out(name, order, "cash")))
@@ -243,29 +237,27 @@ class FiscalDemo:
         self.refunds.append((name, await self._check_out(name, f"back {original} {product}", "cash"), original))
 
     async def _print(self, receipt: int, copy: int) -> None:
-        await self.registers[PRINTING_BAR].send_line(f"print {receipt}")
+        await self._children[PRINTING_BAR].send_line(f"print {receipt}")
         await self._printer.take_receipt()
         if copy:
             self.copies.append((PRINTING_BAR, receipt, copy))
 
     async def _advance_clocks(self, hours: int) -> None:
         """Set all clocks to `hours` after the start. The API goes first because it rejects future timestamps."""
-        before = int(self.event.clock_file.read_text(encoding="ascii"))
-        await self._control_api(f"clock +{hours - before}h")
-        set_clock_offset(self.event.clock_file, hours)
+        assert self.launcher.clock_file is not None
+        await self._control_api(f"clock +{hours - self._hours}h")
+        set_clock_offset(self.launcher.clock_file, hours)
+        self._hours = hours
 
     async def _control_api(self, command: str) -> None:
-        mark = await self.others[API].send_line(command)
-        await self.others[API].expect(
-            lambda line: line.event in {"does", "clock"}, "it accepted the command", since=mark
-        )
+        await self._children[API].ask(command, "does", "clock")
 
     async def _wait_until_replicated(self) -> None:
         """Wait until the neighbour's store has every sale of the bar that is about to burn."""
         sold = self.sold(BURNT_BAR)
         with trio.move_on_after(_REPLICATION_S_MAX):
             while self.replicated != len(sold):
-                report = await run("report", str(self.event.device_directory(NEIGHBOUR)), "--of", BURNT_BAR, "--json")
+                report = await run("report", self.launcher.directory(NEIGHBOUR), "--of", BURNT_BAR, "--json")
                 self.replicated = sum(json.loads(day)["receipts"] for day in report.splitlines())
             return
         raise DemoFailed(f"{NEIGHBOUR} has {self.replicated} of the {len(sold)} sales of {BURNT_BAR}")
@@ -276,7 +268,7 @@ class FiscalDemo:
 
     async def _wait_until_declared(self) -> None:
         """Wait until the API has as many receipts and copies as the registers made, and no unfinished record."""
-        api = self.others[API]
+        api = self._children[API]
         with trio.move_on_after(_DECLARATION_S_MAX):
             while True:
                 mark = len(api.output)
@@ -285,15 +277,10 @@ class FiscalDemo:
                     return
                 if await api.wait_for(WAIT_S_MAX, event("answered"), since=mark) is None:
                     break
-        errors = [line.fields["text"] for line in self.others["Agent"].output if line.event == "trouble"]
+        errors = [line.fields["text"] for line in self._children["Agent"].output if line.event == "trouble"]
         raise DemoFailed("; ".join(["the agent did not declare every sale", *errors[-1:]]))
 
 
 def is_unfinished(system: dict[str, Any]) -> bool:
     """True if a system's journal has an open intention or an incomplete replay."""
     return bool(system["open_intentions"] or system["still_to_replay"])
-
-
-def _fiscal_notice(fragment: str) -> LineMatcher:
-    """Match a register's fiscal notice that contains `fragment`."""
-    return lambda line: line.event == "fiscal" and fragment in line.fields["text"]

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import random
-import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
-from pathlib import Path
+from random import Random
 from typing import Any, Final
 
-import trio
-
 from mesh.demo.event import format_money
-from mesh.demo.fiscal_acts import API, BURNT_BAR, FiscalDemo, is_unfinished
-from mesh.demo.fiscal_event import REGISTERS, FiscalEvent
-from mesh.demo.processes import ChildProcess, OutputLine, open_processes
-from mesh.demo.stage import Stage, open_stage
+from mesh.demo.fiscal_acts import API, BURNT_BAR, SURVIVORS, FiscalDemo, is_unfinished
+from mesh.demo.fiscal_event import DEVICES, REGISTERS
+from mesh.demo.launcher import open_launcher
+from mesh.demo.processes import ChildProcess, OutputLine
+from mesh.demo.stage import DemoResult, Stage
 
 PANELS: Final = (*REGISTERS, "Courier", "Agent", API)
 _COLOURS: Final = {"paid": "green", "fiscal": "yellow", "trouble": "red"}
@@ -28,49 +24,21 @@ SalesByRegister = Mapping[str, list[tuple[int, int]]]
 """(receipt number, amount) pairs in order of sale, by register name."""
 
 
-@dataclass(frozen=True, slots=True)
-class FiscalDemoResult:
-    """The `--json` output (`figures`) and the result of each named check."""
-
-    figures: dict[str, Any]
-    checks: dict[str, bool]
-
-    @property
-    def last_line(self) -> str:
-        sold, declared = self.figures["sold"], self.figures["declared"]
-        equal = "=" if sold == declared else "IS NOT"
-        return (
-            f"registers: {sold['sales']} receipts for {format_money(sold['amount_minor'])} {equal} "
-            f"journal: {declared['sales']} receipts for {format_money(declared['amount_minor'])}"
-        )
+async def play_day(seed: int, stage: Stage) -> DemoResult:
+    """Run the demo. Raises `DemoFailed` if an act cannot complete."""
+    async with open_launcher(DEVICES, partial(_show, stage)) as launcher:
+        demo = FiscalDemo(launcher, stage, Random(seed))
+        await stage.play(demo.before_doors, demo.sell_online)
+        await stage.play(demo.lose_the_internet, demo.burn, demo.courier_comes)
+        await stage.play(demo.lose_the_agent, demo.internet_is_back)
+        return compare(demo, await demo.journal(), await demo.systems())
 
 
-async def play_day(seed: int, stage: Stage) -> FiscalDemoResult:
-    """Run the demo in a temporary directory. Raises :class:`DemoFailed` if an act cannot complete."""
-    with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
-        event = FiscalEvent(Path(scratch), random.Random(seed))
-        async with open_processes(partial(_show, stage)) as children:
-            demo = FiscalDemo(event, stage, children)
-            for act in (
-                demo.before_doors,
-                demo.sell_online,
-                demo.lose_the_internet,
-                demo.burn,
-                demo.courier_comes,
-                demo.lose_the_agent,
-                demo.internet_is_back,
-            ):
-                await act()
-                await trio.sleep(stage.pause_s)
-            return compare(demo, await demo.journal(), await demo.systems())
-
-
-def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> FiscalDemoResult:
+def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> DemoResult:
     """Check the API's journal against the sales that the registers displayed."""
     sold = {name: demo.sold(name) for name in REGISTERS}
     records = {systems[system["system"]]: system["records"] for system in journal}
     declared = {name: _receipts(rows) for name, rows in records.items()}
-    survivors = {name for name in REGISTERS if name != BURNT_BAR}
     is_burnt_bar_saved = declared.get(BURNT_BAR) == sold[BURNT_BAR] and demo.replicated == len(sold[BURNT_BAR])
     checks = {
         "every sale is in the server's journal, and none is there twice": _sorted(declared) == _sorted(sold),
@@ -85,7 +53,7 @@ def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[st
         "the agent was killed while sales were still to be replayed": demo.pending_at_kill > 0,
         "the other registers asked for a courier in time, and never stopped selling": demo.warned
         == demo.reopened
-        == survivors,
+        == set(SURVIVORS),
     }
     figures = {
         "sold": _sum(sold),
@@ -101,7 +69,16 @@ def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[st
         "checks": checks,
         "ok": all(checks.values()),
     }
-    return FiscalDemoResult(figures, checks)
+    verdicts = [f"{'passed' if passed else 'FAILED'}  {name}" for name, passed in checks.items()]
+    return DemoResult(figures, checks, [*verdicts, _last_line(_sum(sold), _sum(declared))])
+
+
+def _last_line(sold: dict[str, int], declared: dict[str, int]) -> str:
+    equal = "=" if sold == declared else "IS NOT"
+    return (
+        f"registers: {sold['sales']} receipts for {format_money(sold['amount_minor'])} {equal} "
+        f"journal: {declared['sales']} receipts for {format_money(declared['amount_minor'])}"
+    )
 
 
 def _check_contents(demo: FiscalDemo, records: Mapping[str, list[dict[str, Any]]]) -> dict[str, bool]:

@@ -10,6 +10,7 @@ import trio
 
 from mesh.demo.event import LOOPBACK
 from mesh.demo.processes import WAIT_S_MAX, DemoFailed
+from mesh.demo.relay import listen
 
 _STATUS_REQUEST: Final = re.compile(rb"\x10\x04[\x01-\x04]")
 _READY: Final = b"\x12"
@@ -24,9 +25,7 @@ class DemoPrinter:
         self._cuts = trio.Semaphore(0)
 
     async def start(self, nursery: trio.Nursery) -> None:
-        (listener,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
-        self.address = f"{LOOPBACK}:{listener.socket.getsockname()[1]}"
-        nursery.start_soon(trio.serve_listeners, self._serve, [listener])
+        self.address = f"{LOOPBACK}:{await listen(nursery, self._serve)}"
 
     async def take_receipt(self) -> None:
         """Wait for the next receipt, or raise :class:`DemoFailed`."""

@@ -2,80 +2,46 @@
 
 from __future__ import annotations
 
-import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-import trio
-
-from mesh.demo.acts import READERS, CloneDemo, read_ledger
-from mesh.demo.event import DemoEvent, format_money, plan_event, set_up
+from mesh.demo.acts import DEVICES, READERS, CloneDemo
+from mesh.demo.event import format_money, root_certificate
 from mesh.demo.figures import count_lost_entries, double_spends, export_proofs, read_reader_logs, read_replica_digest
 from mesh.demo.keyed_acts import clone_fails, original_pays, phone_fails
-from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, open_processes
-from mesh.demo.stage import Stage, open_stage
+from mesh.demo.launcher import open_launcher
+from mesh.demo.processes import ChildProcess, OutputLine
+from mesh.demo.stage import Act, DemoResult, Stage
 from mesh.payments.views.wristbands.number import wristband_number
 
 _COLOURS = {"green": "green", "red": "red", "amber": "yellow", "conflict": "red"}
 _SERVICES = ("Courier", "Gateway", "Settlement", "Ledger")
-PANELS = (*READERS, "Courier", "Gateway", "Settlement")
-
-
-@dataclass(frozen=True, slots=True)
-class DemoResult:
-    """The `--json` output (`figures`), the names of failed checks, and the double-spend proof if there is one."""
-
-    figures: dict[str, Any]
-    failed: list[str]
-    proof: bytes | None
-    root_pem: bytes
+PANELS = tuple(DEVICES)
 
 
 async def play_demo(
-    seed: int, stage: Stage, *, with_courier: bool, phone_at: str | None = None, keyed: bool = False
+    seed: int, stage: Stage, *, out: Path, with_courier: bool, phone_at: str | None, keyed: bool
 ) -> DemoResult:
-    """Run the demo in a temporary directory. Raises :class:`DemoFailed` if an act cannot complete.
-
-    With `phone_at`, a phone connects to that local address and replaces the courier. On loopback, a browser stands in.
-    """
-    async with _create_event(seed, stage, keyed=keyed) as event:
-        async with open_processes(partial(show_line, stage)) as children:
-            demo = CloneDemo(event, stage, children, with_courier, phone_at, keyed)
-            await _run_acts(demo)
-        return await _evaluate(demo)
-
-
-@asynccontextmanager
-async def _create_event(seed: int, stage: Stage, *, keyed: bool = False) -> AsyncIterator[DemoEvent]:
-    """Create the venue in a temporary directory, which is deleted after the block."""
-    with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
-        event = plan_event(Path(scratch), seed)
-        stage.act("0. The office creates the event")
-        await set_up(event, keyed=keyed)
-        stage.narrate("Each device generates its own keys and receives a certificate.")
+    """Run the demo, and write its double-spend proof to `out`. Raises `DemoFailed` if an act cannot complete."""
+    async with open_launcher(DEVICES, partial(show_line, stage)) as launcher:
+        demo = CloneDemo(launcher, stage, seed, phone_at, keyed=keyed)
+        story: list[Act] = [demo.clone_spends, demo.third_bar]
         if keyed:
-            stage.narrate("Keyed wristbands are on: the till writes the event's keys to each at its first top-up.")
-        yield event
-
-
-async def _run_acts(demo: CloneDemo) -> None:
-    acts: list[Callable[[], Awaitable[None]]] = [
-        demo.open_bars,
-        demo.clone_spends,
-        demo.third_bar,
-        demo.kill_and_settle,
-    ]
-    if demo.keyed:
-        acts[1:3] = (partial(act, demo) for act in (clone_fails, phone_fails, original_pays))
-    elif demo.with_courier:
-        acts.insert(2, demo.courier_walks if demo.phone_at is None else demo.phone_walks)
-    for act in acts:
-        await act()
-        await trio.sleep(demo.stage.pause_s)
+            story = [partial(act, demo) for act in (clone_fails, phone_fails, original_pays)]
+        elif with_courier:
+            story.insert(1, demo.courier_walks if phone_at is None else demo.phone_walks)
+        await stage.play(demo.set_up, demo.open_bars, *story, demo.kill_and_settle)
+        await launcher.group.stop_all()
+        figures, checks = await _evaluate(demo, with_courier=with_courier)
+        notes = []
+        if not with_courier:
+            notes.append("Without a courier, the clone was detected only when the gateway connected.")
+        elif len(proofs := export_proofs(launcher.directory("Bar A"))) == 1:
+            (out / "case.cbor").write_bytes(proofs[0])
+            (out / "venue.pem").write_bytes(root_certificate(launcher.site).read_bytes())
+            notes.append(f"Proof of the double spend: {out / 'case.cbor'}, verifiable with {out / 'venue.pem'} alone.")
+    return DemoResult(figures, checks, [*notes, _last_line(figures)])
 
 
 def show_line(stage: Stage, child: ChildProcess, line: OutputLine) -> None:
@@ -120,14 +86,13 @@ def _other_line(line: OutputLine) -> str | None:
             return None
 
 
-async def _evaluate(demo: CloneDemo) -> DemoResult:
-    event, observed = demo.event, demo.observed
-    logs, ledger = read_reader_logs(event), await read_ledger(event)
-    replicas = [await read_replica_digest(event.readers[name].directory) for name in READERS]
-    replicas.append(await read_replica_digest(event.gateway))
-    proofs = export_proofs(event.readers["Bar A"].directory)
+async def _evaluate(demo: CloneDemo, *, with_courier: bool) -> tuple[dict[str, Any], dict[str, bool]]:
+    """Return the figures for `--json`, and the result of each check."""
+    launcher, observed = demo.launcher, demo.observed
+    logs, ledger = read_reader_logs(launcher.site), await demo.read_ledger()
+    replicas = [await read_replica_digest(launcher.directory(name)) for name in (*READERS, "Gateway")]
     before = observed.ledger_before_resend
-    spends = double_spends(event, observed)
+    spends = double_spends(launcher.site, observed)
     figures: dict[str, Any] = {
         "taps": len(logs.taps),
         "greens_minor": logs.sales_minor,
@@ -140,7 +105,7 @@ async def _evaluate(demo: CloneDemo) -> DemoResult:
         "clone_cost_minor": ledger["at_risk_minor"] + ledger["lost_minor"],
     }
     checks = {
-        "the approvals shown match the readers' logs": _approved_amounts(demo.children.history) == logs.taps_by_id(),
+        "the approvals shown match the readers' logs": _approved_amounts(launcher.group.history) == logs.taps_by_id(),
         "approved sales equal the ledger to the cent": ledger["sales_minor"] == logs.sales_minor and ledger["balanced"],
         "nothing is lost": figures["lost"] == 0,
         "sending everything again changes nothing": observed.resent > 0
@@ -155,15 +120,12 @@ async def _evaluate(demo: CloneDemo) -> DemoResult:
         checks["the clone was declined at its first tap"] = not observed.clone_tap_green
         checks["the clone cost nothing"] = not spends and figures["clone_cost_minor"] == 0
     else:
-        checks |= _courier_checks(figures, demo) if demo.with_courier else _control_checks(demo)
-    failed = [name for name, passed in checks.items() if not passed]
-    figures["ok"] = not failed
-    proof = proofs[0] if demo.with_courier and len(proofs) == 1 else None
-    return DemoResult(figures, failed, proof, event.root.read_bytes())
+        checks |= _courier_checks(figures, demo) if with_courier else _control_checks(demo)
+    return figures | {"ok": all(checks.values())}, checks
 
 
 def _courier_checks(figures: dict[str, Any], demo: CloneDemo) -> dict[str, bool]:
-    spends, clone_price = figures["double_spends"], demo.event.clone_price_minor
+    spends, clone_price = figures["double_spends"], demo.clone_price_minor
     return {
         "the double spend was detected at both bars": len(spends) == 1
         and set(spends[0]["surfaced_ms"]) == {"Bar A", "Bar C"},
@@ -185,7 +147,7 @@ def _approved_amounts(output: list[OutputLine]) -> dict[str, int]:
     return {line.fields["tap_id"]: line.fields["amount_minor"] for line in output if line.event == "green"}
 
 
-def last_line(figures: dict[str, Any]) -> str:
+def _last_line(figures: dict[str, Any]) -> str:
     settled = figures["settled"]["amount_minor"]
     equal = "=" if figures["greens_minor"] == settled else "IS NOT"
     return (
@@ -193,8 +155,3 @@ def last_line(figures: dict[str, Any]) -> str:
         f"{figures['resent']} entries resent, {figures['replayed_new']} posted twice. "
         f"The clone cost {format_money(figures['clone_cost_minor'])}."
     )
-
-
-def raise_for_failures(result: DemoResult) -> None:
-    if result.failed:
-        raise DemoFailed("these checks failed: " + "; ".join(result.failed))

@@ -47,11 +47,12 @@ class OutputLine:
 
 
 LineMatcher = Callable[[OutputLine], bool]
+Listener = Callable[["ChildProcess", OutputLine], None]
 
 
-def event(name: str, **fields: object) -> LineMatcher:
-    """Return a matcher for events with this name and these field values."""
-    return lambda line: line.event == name and all(line.fields.get(key) == value for key, value in fields.items())
+def event(*names: str, **fields: object) -> LineMatcher:
+    """Return a matcher for events with one of these names, and with these field values."""
+    return lambda line: line.event in names and all(line.fields.get(key) == value for key, value in fields.items())
 
 
 @dataclass(slots=True)
@@ -60,7 +61,7 @@ class ChildProcess:
 
     name: str
     process: trio.Process
-    listener: Callable[[ChildProcess, OutputLine], None]
+    listener: Listener
     output: list[OutputLine] = field(default_factory=list)
     errors: bytearray = field(default_factory=bytearray)
     _changed: trio.Event = field(default_factory=trio.Event)
@@ -98,16 +99,25 @@ class ChildProcess:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def expect(self, matches: LineMatcher, description: str, *, since: int = 0) -> OutputLine:
-        """Wait for the first matching line at or after index `since`, or raise :class:`DemoFailed`."""
-        found = await self.wait_for(WAIT_S_MAX, matches, since=since)
-        if found is not None:
+    @property
+    def stderr(self) -> str:
+        return self.errors.decode("utf-8", "replace").strip()
+
+    async def expect(self, *names: str, since: int = 0, **fields: object) -> OutputLine:
+        """Wait for the first such :func:`event` at or after index `since`, or raise :class:`DemoFailed`."""
+        if (found := await self.wait_for(WAIT_S_MAX, event(*names, **fields), since=since)) is not None:
             return found
-        stderr = self.errors.decode("utf-8", "replace").strip()
-        raise DemoFailed(f"{self.name} never reported that {description}" + (f"; stderr: {stderr}" if stderr else ""))
+        wanted = " or ".join(map(repr, names)) + "".join(f", {key}={value!r}" for key, value in fields.items())
+        refusals = [f"refused: {line.fields.get('reason')}" for line in self.output[since:] if line.event == "refused"]
+        stderr = [f"stderr: {self.stderr}"] if self.stderr else []
+        raise DemoFailed("; ".join([f"{self.name} never reported {wanted}", *refusals[-1:], *stderr]))
+
+    async def ask(self, command: str, *names: str) -> OutputLine:
+        """Type a command, and wait for the next event with one of these names."""
+        return await self.expect(*names, since=await self.send_line(command))
 
     async def wait_for(self, seconds: float, matches: LineMatcher, *, since: int = 0) -> OutputLine | None:
-        """Like :meth:`expect`, but return None on timeout or process exit."""
+        """Wait for the first matching line at or after index `since`. Return None on timeout or process exit."""
         with trio.move_on_after(seconds):
             while True:
                 found = next((line for line in self.output[since:] if matches(line)), None)
@@ -144,7 +154,7 @@ class ProcessGroup:
     """All child processes of one demo."""
 
     nursery: trio.Nursery
-    listener: Callable[[ChildProcess, OutputLine], None]
+    listener: Listener
     running: list[ChildProcess] = field(default_factory=list)
     history: list[OutputLine] = field(default_factory=list)
     """The combined output of all processes, including those that have exited."""
@@ -154,7 +164,7 @@ class ProcessGroup:
         self.history.append(line)
         self.listener(child, line)
 
-    async def start(self, name: str, *arguments: str, module: str = "mesh") -> ChildProcess:
+    async def start(self, name: str, *arguments: str | Path, module: str = "mesh") -> ChildProcess:
         """Start `python -m module` with these arguments. `name` labels the process in the demo's output."""
         process = await trio.lowlevel.open_process(
             command_line(*arguments, module=module),
@@ -185,29 +195,15 @@ class ProcessGroup:
 
 
 @asynccontextmanager
-async def open_processes(listener: Callable[[ChildProcess, OutputLine], None]) -> AsyncIterator[ProcessGroup]:
+async def open_processes(listener: Listener = lambda *_: None, cwd: Path | None = None) -> AsyncIterator[ProcessGroup]:
     """Yield a group whose processes and tasks are stopped after the block."""
     async with trio.open_nursery() as nursery:
-        children = ProcessGroup(nursery, listener)
+        children = ProcessGroup(nursery, listener, cwd=cwd)
         try:
             yield children
         finally:
             await children.stop_all()
         nursery.cancel_scope.cancel()
-
-
-@asynccontextmanager
-async def present_wristband(group: ProcessGroup, port: int, image: Path, *options: str) -> AsyncIterator[ChildProcess]:
-    """Present an emulated wristband to the reader that polls `port`, for the duration of the block."""
-    arguments = ("--port", str(port), "--image", str(image), "--json", *options)
-    chip = await group.start(image.stem, "wristband", "run", *arguments)
-    try:
-        await chip.expect(event("ready"), "it is presented to the reader")
-        yield chip
-    finally:
-        with trio.CancelScope(shield=True):
-            await chip.stop()
-        group.running.remove(chip)
 
 
 def _environment() -> dict[str, str]:
@@ -217,16 +213,22 @@ def _environment() -> dict[str, str]:
     return inherited | {"no_proxy": "*", MACHINE_FILE_VARIABLE: "/nonexistent/device.toml", STATE_VARIABLE: os.devnull}
 
 
-def command_line(*arguments: str, module: str = "mesh") -> list[str]:
-    return [sys.executable, "-m", module, *arguments]
+def command_line(*arguments: str | Path, module: str = "mesh") -> list[str]:
+    return [sys.executable, "-m", module, *map(str, arguments)]
 
 
-async def run(*arguments: str) -> str:
-    """Run a tapmesh command to completion and return its output, or raise :class:`DemoFailed` with its error."""
+async def run(*arguments: str | Path, exit_code: int = 0) -> str:
+    """Run a tapmesh command and return its output. Raises :class:`DemoFailed` unless it ends with `exit_code`."""
     result = await trio.run_process(
         command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=_environment()
     )
-    if result.returncode != 0:
+    if result.returncode != exit_code:
         stderr = result.stderr.decode("utf-8", "replace").strip()
-        raise DemoFailed(f"'tapmesh {' '.join(arguments[:2])}' failed: {stderr}")
+        command = " ".join(map(str, arguments[:2]))
+        raise DemoFailed(f"'tapmesh {command}' exited with {result.returncode}, not {exit_code}. {stderr}".strip())
     return result.stdout.decode("utf-8", "replace")
+
+
+async def run_json(*arguments: str | Path) -> Any:
+    """Like :func:`run`, but add `--json` and parse the output."""
+    return json.loads(await run(*arguments, "--json"))

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from textwrap import wrap
-from typing import Final, Protocol
+from typing import Any, Final
 
 import click
+import trio
 from rich.columns import Columns
 from rich.console import Console, Group
 from rich.live import Live
@@ -24,24 +25,20 @@ _PANEL_COLUMNS: Final = 36
 _PANEL_TEXTS: Final = 4
 
 
-class Stage(Protocol):
-    """Output interface for act titles, narration, device output (`screen`) and QR codes (`code`)."""
-
-    pause_s: float
-
-    def act(self, title: str) -> None: ...
-
-    def narrate(self, text: str) -> None: ...
-
-    def screen(self, device: str, text: str, colour: str) -> None: ...
-
-    def code(self, qr_code: str) -> None: ...
-
-    def showing(self) -> Iterator[None]: ...
+Act = Callable[[], Awaitable[None]]
 
 
-class SilentStage:
-    """Discards all output, for `--json`."""
+@dataclass(frozen=True, slots=True)
+class DemoResult:
+    """The `--json` output (`figures`), the result of each named check, and the story's closing lines."""
+
+    figures: dict[str, Any]
+    checks: dict[str, bool]
+    summary: list[str]
+
+
+class Stage:
+    """Receives act titles, narration, device output (`screen`) and QR codes (`code`). This one shows nothing."""
 
     pause_s = 0.0
 
@@ -53,16 +50,20 @@ class SilentStage:
 
     def code(self, qr_code: str) -> None: ...
 
-    def showing(self) -> Iterator[None]:
-        yield
+    def showing(self) -> AbstractContextManager[object]:
+        return nullcontext()
+
+    async def play(self, *acts: Act) -> None:
+        for act in acts:
+            await act()
+            await trio.sleep(self.pause_s)
 
 
 @dataclass(slots=True)
-class LineStage:
+class LineStage(Stage):
     """The story as plain lines, interleaved with each process's log if `verbose`."""
 
     verbose: bool = False
-    pause_s: float = 0.0
 
     def act(self, title: str) -> None:
         click.secho(f"\n{title}", bold=True)
@@ -77,12 +78,9 @@ class LineStage:
     def code(self, qr_code: str) -> None:
         click.echo(qr_code)
 
-    def showing(self) -> Iterator[None]:
-        yield
-
 
 @dataclass(slots=True)
-class PanelStage:
+class PanelStage(Stage):
     """A live terminal view with one panel per device and the narration below."""
 
     devices: Sequence[str]
@@ -109,11 +107,9 @@ class PanelStage:
         self._screens.setdefault(device, deque(maxlen=_PANEL_TEXTS)).append((text, colour))
         self._refresh()
 
-    def showing(self) -> Iterator[None]:
-        with Live(self._render(), console=Console(), refresh_per_second=10) as live:
-            self._live = live
-            yield
-        self._live = None
+    def showing(self) -> Live:
+        self._live = Live(self._render(), console=Console(), refresh_per_second=10)
+        return self._live
 
     def _refresh(self) -> None:
         if self._live is not None:
@@ -134,8 +130,3 @@ class PanelStage:
         ][-_PANEL_LINES:]
         border = recent[-1][1] if recent else "dim"
         return Panel(Group(*lines), title=device, border_style=border, height=_PANEL_LINES + 2)
-
-
-@contextmanager
-def open_stage(stage: Stage) -> Iterator[None]:
-    yield from stage.showing()

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import itertools
-import json
 from dataclasses import dataclass
 from typing import Any, Final
 
 import trio
 
-from mesh.demo.event import SOUTH, format_money
+from mesh.demo.event import OFFICE, SOUTH, directory_of, format_money
 from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Festival
 from mesh.demo.festival.programs import DASHBOARD
-from mesh.demo.festival.site import BEACH_BAR, COURIER, GATEWAY, MAIN_BAR, OFFICE, TILL, ZONES, directory_of
-from mesh.demo.processes import DemoFailed, run
+from mesh.demo.festival.site import BEACH_BAR, COURIER, GATEWAY, MAIN_BAR, TILL, ZONES
+from mesh.demo.processes import DemoFailed, run, run_json
 from mesh.demo.stage import Stage
 from mesh.shell.system.output import Output
 
@@ -99,8 +98,8 @@ class _Round:
 
     async def _resolve_earlier_cases(self) -> None:
         programs = self.festival.programs
-        listed = await run("cases", "list", "--dir", str(directory_of(programs.site, GATEWAY)), "--json")
-        for case in json.loads(listed)["cases"]:
+        listed = await run_json("cases", "list", "--dir", directory_of(programs.site, GATEWAY))
+        for case in listed["cases"]:
             if case["resolution"] is None:
                 options = programs.office_options(GATEWAY)
                 await run("cases", "resolve", case["id"], "credit", "--keep", MAIN_BAR, *options)

@@ -16,7 +16,7 @@ import trio
 
 from mesh.demo.festival import counters, crowd
 from mesh.demo.festival.server import FestivalServer
-from mesh.demo.stage import SilentStage
+from mesh.demo.stage import Stage
 from reader.chips.image import load_image, slot_records
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.festival import Visitor
@@ -46,7 +46,7 @@ def served(forked_modules, monkeypatch):
     """A server with forked programs and an impatient crowd, and its address."""
     monkeypatch.setattr(crowd, "_PAUSE_S", (0.1, 0.3))
     monkeypatch.setattr("mesh.demo.festival.counters.ATTENDED_S", 0)
-    server, started = FestivalServer(1, SilentStage()), Future()
+    server, started = FestivalServer(1, Stage()), Future()
 
     async def serve():
         async with trio.open_nursery() as nursery:

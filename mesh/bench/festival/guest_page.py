@@ -18,12 +18,12 @@ from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
 from mesh.bench.festival.live_traffic import PEAK_SALES_PER_S
-from mesh.bench.festival.programs import ANY_PORT, InvalidMeasurement, Program, open_programs
+from mesh.bench.festival.programs import InvalidMeasurement, Program, open_programs
 from mesh.bench.festival.table import Figures
 from mesh.bench.festival.trading import Trading
 from mesh.bench.festival.venue import Venue, enrol_new_registers
 from mesh.core.chain import encode_batch
-from mesh.demo.event import LOOPBACK
+from mesh.demo.event import ANY_PORT, LOOPBACK
 from mesh.office.manager import open_manager
 from mesh.office.state import OfficeState
 from mesh.payments.formats.access_code import access_code

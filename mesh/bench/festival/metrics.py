@@ -12,10 +12,10 @@ import trio
 
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory
 from mesh.bench.festival.night import time_sales
-from mesh.bench.festival.programs import ANY_PORT, TIMEOUT_S, InvalidMeasurement, Program, open_programs
+from mesh.bench.festival.programs import TIMEOUT_S, InvalidMeasurement, Program, open_programs
 from mesh.bench.festival.table import Figures
 from mesh.bench.tap import quantiles_ms
-from mesh.demo.event import LOOPBACK
+from mesh.demo.event import ANY_PORT, LOOPBACK
 from mesh.shell.monitoring.monitor import SAMPLES_REUSED_S
 
 _OPTION: Final = f"--metrics={ANY_PORT}"

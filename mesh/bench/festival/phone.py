@@ -12,10 +12,10 @@ from typing import Any
 import trio
 
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory
-from mesh.bench.festival.programs import ANY_PORT, TIMEOUT_S, InvalidMeasurement, open_programs
+from mesh.bench.festival.programs import TIMEOUT_S, InvalidMeasurement, open_programs
 from mesh.bench.festival.stores import append_tail
 from mesh.bench.festival.table import Figures
-from mesh.demo.event import LOOPBACK
+from mesh.demo.event import ANY_PORT, LOOPBACK
 from mesh.payments.entries.courier_pickup import PHONE_ID_BYTES
 
 

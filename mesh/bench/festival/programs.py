@@ -15,16 +15,16 @@ from typing import Any, Final
 import trio
 
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory
-from mesh.demo.event import LOOPBACK, free_udp_ports
-from mesh.demo.processes import ChildProcess, LineMatcher, OutputLine, ProcessGroup, command_line, event
+from mesh.demo.event import ANY_PORT, LOOPBACK, free_udp_ports
+from mesh.demo.processes import ChildProcess, LineMatcher, ProcessGroup, command_line, event, open_processes
 from mesh.errors import LocalError
 from reader.chips.emulator import NO_WAITING, Emulator
 
 TIMEOUT_S: Final = 1800.0
 """Ends a measurement that hangs. A rebuild at full size on a busy machine must fit."""
-ANY_PORT: Final = f"{LOOPBACK}:0"
 _STATUS_INTERVAL_S: Final = 1.0
 _ORDER: Final = "sale 1.00"
+_OUTCOME: Final = event("green", "red")
 _MEASURING_PARENT: Final = f"""
 import resource, subprocess, sys
 code = subprocess.call(sys.argv[1:], timeout={TIMEOUT_S})
@@ -67,8 +67,7 @@ class Program:
         """Wait for the first matching event at or after the output line `since`."""
         line = await self.child.wait_for(TIMEOUT_S, matches, since=since)
         if line is None:
-            errors = self.child.errors.decode("utf-8", "replace").strip()
-            raise InvalidMeasurement(f"{self.child.name} never reported {description}. {errors}".strip())
+            raise InvalidMeasurement(f"{self.child.name} never reported {description}. {self.child.stderr}".strip())
         return line.fields
 
     async def first(self, name: str) -> dict[str, Any]:
@@ -89,7 +88,7 @@ class Program:
     async def quit(self) -> None:
         await self.child.send_line("quit")
         if await self.child.process.wait() != 0:
-            raise InvalidMeasurement(f"{self.child.name} failed to stop: {self.child.errors.decode(errors='replace')}")
+            raise InvalidMeasurement(f"{self.child.name} failed to stop: {self.child.stderr}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +101,7 @@ class Reader(Program):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.to_thread.run_sync, emulator.run)
             try:
-                outcome = await self.until(_is_outcome, "a tap's outcome", since=await self.child.send_line(_ORDER))
+                outcome = await self.until(_OUTCOME, "a tap's outcome", since=await self.child.send_line(_ORDER))
             finally:
                 emulator.stop()
         if outcome["event"] == "green":
@@ -118,10 +117,6 @@ class Reader(Program):
         if (actual := await self.tap(image)) != reason:
             outcome = "accepted" if actual is None else f"declined as '{actual}'"
             raise InvalidMeasurement(f"{image.name} was {outcome} by {self.child.name}, not declined as '{reason}'")
-
-
-def _is_outcome(line: OutputLine) -> bool:
-    return line.event in {"green", "red"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,10 +143,9 @@ class Programs:
         return await self._start(DeviceName.SETTLEMENT, "settlement", "--listen", ANY_PORT, *options)
 
     async def dashboard(self, name: DeviceName) -> Program:
-        started_at, path = trio.current_time(), str(self.directory.device(name))
-        return Program(
-            await self.group.start("dashboard", "dashboard", path, "--json", "--listen", ANY_PORT), started_at
-        )
+        started_at, path = trio.current_time(), self.directory.device(name)
+        child = await self.group.start("dashboard", "dashboard", path, "--json", "--listen", ANY_PORT)
+        return Program(child, started_at)
 
     async def _device(self, name: DeviceName, command: str, *options: str) -> Program:
         local = ("--interface", LOOPBACK, "--no-mdns", "--until-eof")
@@ -165,12 +159,8 @@ class Programs:
 @asynccontextmanager
 async def open_programs(directory: FestivalDirectory, source: Path | None = None) -> AsyncIterator[Programs]:
     """Stop every program at the end of the block. Packages in `source` take precedence over the installed ones."""
-    async with trio.open_nursery() as nursery:
-        group = ProcessGroup(nursery, lambda child, line: None, cwd=source)
-        try:
-            yield Programs(directory, group)
-        finally:
-            await group.stop_all()
+    async with open_processes(cwd=source) as group:
+        yield Programs(directory, group)
 
 
 async def peer_option(program: Program) -> str:

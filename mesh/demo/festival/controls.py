@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import base64
 
+from mesh.demo.event import root_certificate
 from mesh.demo.festival.festival import Festival
-from mesh.demo.festival.site import NETWORKS, OFFICE, REGISTERS, TILL, ZONES, directory_of
+from mesh.demo.festival.site import NETWORKS, REGISTERS, TILL, ZONES
 from mesh.demo.festival.tray import NotPossible
 from mesh.demo.processes import run
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 
 
 async def execute(festival: Festival, command: object) -> None:
@@ -44,11 +44,11 @@ async def export_proof(festival: Festival, case_id: str) -> dict[str, object]:
     if case_id not in festival.cases:
         raise NotPossible("This festival has no such double spend.")
     site, data = festival.programs.site, bytes.fromhex(festival.cases[case_id].fields["case"])
-    proof, root = site / f"{case_id}-{len(data)}.cbor", directory_of(site, OFFICE) / AUTHORITY_DIRECTORY / "root.pem"
+    proof, root = site / f"{case_id}-{len(data)}.cbor", root_certificate(site)
     if not proof.exists():
         proof.write_bytes(data)
     files = {"case.cbor": data, "venue.pem": root.read_bytes()}
     return {
         "files": {name: base64.b64encode(contents).decode() for name, contents in files.items()},
-        "verdict": await run("cases", "verify", str(proof), "--root", str(root)),
+        "verdict": await run("cases", "verify", proof, "--root", root),
     }

@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 
 import trio
 
-from mesh.demo.festival.programs import Power, Programs, antenna_port
-from mesh.demo.processes import LineMatcher, OutputLine, event, present_wristband
+from mesh.demo.festival.programs import Power, Programs
+from mesh.demo.processes import LineMatcher, OutputLine, event
 
 ATTENDED_S: Final = 20.0
 """How long the crowd stays away from a register after the visitor has used it."""
@@ -91,7 +91,7 @@ class Counter:
     async def is_idle(self) -> bool:
         """Return True if the register runs, and has neither an open order nor an unfinished tap."""
         # The status has no last line of its own, so the help marks its end.
-        line = await self._ask("status\nhelp", lambda line: line.event in {"waiting", "unfinished", "help"})
+        line = await self._ask("status\nhelp", event("waiting", "unfinished", "help"))
         return line is not None and line.event == "help"
 
     async def read_menu(self) -> list[int]:
@@ -108,7 +108,7 @@ class Counter:
 
     async def type(self, command: str) -> OutputLine | None:
         """Type a checkout command, and return the response if there is one."""
-        return await self._ask(command, lambda line: line.event in {"amber", "paid", "refused"})
+        return await self._ask(command, event("amber", "paid", "refused"))
 
     async def tap(self, wristband: Wristband, *, pull_away: bool = False) -> None:
         """Hold a wristband to the reader until it responds. With `pull_away`, it leaves in the middle of a write."""
@@ -120,7 +120,7 @@ class Counter:
         options = ["--chip", "ntag213", "--serial", wristband.serial]
         options += [f"--tear-after={_TORN_AFTER_BYTES}"] if pull_away else []
         self.presented = wristband
-        async with present_wristband(self.programs.group, antenna_port(self.name), wristband.image, *options):
+        async with self.programs.launcher.present(self.name, wristband.image, *options):
             line = await reader.wait_for(_RESPONSE_S_MAX, _is_verdict, since=mark)
         await trio.sleep(_REMOVAL_S)
         self.presented = None

@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
-import tempfile
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from random import Random
 from typing import Any, Final, NamedTuple, NoReturn
 
 import trio
 
+from mesh.demo.event import create_event
+from mesh.demo.festival import site
 from mesh.demo.festival.counters import Counter, Wristband
 from mesh.demo.festival.crowd import Crowd
 from mesh.demo.festival.network import GUEST_PAGE, Network
 from mesh.demo.festival.observer import Observation, Observer, Payment
 from mesh.demo.festival.programs import Power, Programs
-from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, LINKS, REGISTERS, UPLINK, ZONES, create_site
+from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, LINKS, REGISTERS, UPLINK, ZONES
 from mesh.demo.festival.tray import NotPossible, Tray
+from mesh.demo.launcher import open_launcher
 from mesh.demo.play import show_line
-from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, OutputLine, event, open_processes
+from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, OutputLine, event
 from mesh.demo.stage import Stage
 
 OBSERVE_S: Final = 0.3
@@ -68,18 +69,16 @@ class Festival:
 
     @property
     def is_scripted(self) -> bool:
-        """A script needs no browser, so a courier device walks with the phone."""
         return COURIER in self.programs.children
 
-    async def start(self, *, is_scripted: bool) -> None:
-        await self.programs.start(with_courier=is_scripted)
+    async def start(self) -> None:
+        await self.programs.start()
         for _ in range(_FIRST_WRISTBANDS):
             self.tray.add()
         for counter in self.counters.values():
-            reader = self.programs.children[counter.name]
-            await reader.expect(event("drawer"), "its drawer is open", since=await reader.send_line("float 150"))
+            await self.programs.children[counter.name].ask("float 150", "drawer")
             self.tasks.start_soon(self.crowd.queue_at, counter)
-        self.tasks.start_soon(self._observe, Observer(self.programs.site, with_courier=is_scripted))
+        self.tasks.start_soon(self._observe, Observer(self.programs.site, with_courier=self.is_scripted))
         for link in LINKS:
             if not self._has_linked(link):  # Each wait takes two observations.
                 await self.until(partial(self._has_linked, link), f"{link[0]} to connect to {link[1]}")
@@ -87,9 +86,7 @@ class Festival:
     def _has_linked(self, link: tuple[str, str]) -> bool:
         for child in self.programs.children.values():
             if child.process.returncode is not None:
-                raise DemoFailed(
-                    f"{child.name} stopped at the start: {child.errors.decode('utf-8', 'replace').strip()}"
-                )
+                raise DemoFailed(f"{child.name} stopped at the start: {child.stderr}")
         return self.observed.is_linked(*link)
 
     async def until(self, condition: Callable[[], bool], description: str) -> None:
@@ -154,7 +151,7 @@ class Festival:
             return any(map(event("resent"), gateway.output[mark:]))
 
         await self.until(has_finished, "the gateway to resend")
-        line = await gateway.expect(event("resent"), "it sent everything again", since=mark)
+        line = await gateway.expect("resent", since=mark)
         return line.fields["resent"], line.fields["changed"]
 
     def _require_uplink(self) -> None:
@@ -193,13 +190,12 @@ async def open_festival(seed: int, stage: Stage, page_port: int, *, is_scripted:
         show_line(stage, child, line)
         festival.on_line(child, line)
 
-    with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as directory:
-        async with open_processes(on_line) as group, trio.open_nursery() as tasks:
-            network = Network()
-            await network.open(tasks, page_port)
-            programs = Programs(Path(directory), network, group, tasks)
-            festival = Festival(programs, network, tasks, seed)
-            await create_site(programs.site, programs.pages[GUEST_PAGE], with_courier=is_scripted)
-            await festival.start(is_scripted=is_scripted)
-            yield festival
-            tasks.cancel_scope.cancel()
+    devices = site.SCRIPTED_DEVICES if is_scripted else site.DEVICES
+    async with open_launcher(devices, on_line) as launcher, trio.open_nursery() as tasks:
+        network = Network()
+        await network.open(tasks, page_port)
+        festival = Festival(Programs(launcher, network, tasks), network, tasks, seed)
+        await create_event(launcher.site, devices, partial(site.configure_venue, festival.programs.pages[GUEST_PAGE]))
+        await festival.start()
+        yield festival
+        tasks.cancel_scope.cancel()

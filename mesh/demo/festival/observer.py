@@ -11,7 +11,8 @@ from typing import Any, Final, NamedTuple
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, ZONES, directory_of
+from mesh.demo.event import directory_of
+from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, ZONES
 from mesh.errors import TapmeshError
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record

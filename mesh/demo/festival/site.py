@@ -1,4 +1,4 @@
-"""The festival's devices, network, price list and tickets, and the creation of its event."""
+"""The festival's devices, network, price list and tickets, and the configuration of its event."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from typing import Final, NamedTuple
 import trio
 
 from mesh.core.kinds import Role
-from mesh.demo.event import CURRENCY, NORTH, PER_TAP_CAP, SOUTH, enrol_devices, load_devices
+from mesh.demo.event import NORTH, OFFICE, SOUTH, Device
 from mesh.office.list_import import import_delivery, import_prices
-from mesh.office.settings import SettingsChange, change_settings, new_event_fields
+from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.tickets.importing import import_credit
 from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.traders.actions import assign
 from mesh.office.traders.office import at_office
-from mesh.office.venue import create_venue, read_config
+from mesh.office.venue import read_config
 from mesh.payments.formats.csv_export import encode_csv
 
 TILL: Final = "Till"
@@ -24,12 +24,20 @@ MAIN_BAR: Final = "Main Bar"
 BEACH_BAR: Final = "Beach Bar"
 GATEWAY: Final = "Gateway"
 LEDGER: Final = "Ledger"
-OFFICE: Final = "Office"
 COURIER: Final = "Courier"
 BARS: Final = (MAIN_BAR, BEACH_BAR)
 REGISTERS: Final = (TILL, *BARS)
 GATE: Final = "gate"
-ZONES: Final = {TILL: NORTH, MAIN_BAR: NORTH, BEACH_BAR: SOUTH, GATEWAY: GATE}
+DEVICES: Final = {
+    TILL: Device(Role.TILL, NORTH),
+    MAIN_BAR: Device(Role.READER, NORTH),
+    BEACH_BAR: Device(Role.READER, SOUTH),
+    GATEWAY: Device(Role.GATEWAY, GATE),
+    LEDGER: Device(Role.SETTLEMENT),
+}
+SCRIPTED_DEVICES: Final = DEVICES | {COURIER: Device(Role.COURIER, NORTH)}
+"""A script needs no browser, so a courier device walks with the phone."""
+ZONES: Final = {name: device.zone for name, device in DEVICES.items() if device.zone}
 """The devices that a courier can visit."""
 UPLINK: Final = "uplink"
 NETWORKS: Final = (NORTH, SOUTH, UPLINK)
@@ -44,13 +52,6 @@ LINKS: Final = {
 """The networks that each link needs. Its first device dials the second."""
 OFFICE_LINKS: Final = {(OFFICE, name): {zone} for name, zone in ZONES.items()}
 """The office stands beside the gateway, and reaches the same devices."""
-_ROLES: Final = {
-    TILL: Role.TILL,
-    MAIN_BAR: Role.READER,
-    BEACH_BAR: Role.READER,
-    GATEWAY: Role.GATEWAY,
-    LEDGER: Role.SETTLEMENT,
-}
 
 
 class Product(NamedTuple):
@@ -84,22 +85,12 @@ TICKETS: Final = (VISITOR_TICKET, Ticket("RIVER-3H9P-W6TB", "40.00"), Ticket("RI
 """The ticket shop's list. The other guests never arrive, so the office shows their credit as not loaded."""
 
 
-def directory_of(site: Path, name: str) -> Path:
-    return site / name.lower().replace(" ", "-")
-
-
-async def create_site(site: Path, guest_page: str, *, with_courier: bool) -> None:
-    """Create the event and every device in the directory `site`. `guest_page` is that page's address."""
-    venue = directory_of(site, OFFICE)
-    fields = new_event_fields("Riverside Festival", CURRENCY, (GATE, NORTH, SOUTH), PER_TAP_CAP, None)
-    await create_venue(venue, OFFICE, fields)
+async def configure_venue(guest_page: str, venue: Path) -> None:
+    """Publish the lists, and let a trader run one bar. `guest_page` is that page's address."""
     await change_settings(venue, SettingsChange(typed={"guest_page": guest_page}))
-    roles = _ROLES | ({COURIER: Role.COURIER} if with_courier else {})
-    await enrol_devices(venue, {name: (directory_of(site, name), {role}) for name, role in roles.items()})
     await trio.to_thread.run_sync(_publish_lists, venue)
     for_commission = partial(assign, nights=None, rate=1000, vat_rate=1900, is_on_net=False)
     await at_office(venue, partial(for_commission, name="Sunset Drinks", bars=[BEACH_BAR]))
-    await load_devices(venue, (directory_of(site, name) for name in roles))
 
 
 def _publish_lists(venue: Path) -> None:

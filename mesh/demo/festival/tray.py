@@ -67,7 +67,7 @@ class Tray:
             raise NotPossible("The tray is full. Start again for new wristbands.")
         image = self.site / f"clone-{self.random.randbytes(8).hex()}"
         with self._using(original):
-            await run("wristband", "clone", str(original.image), str(image))
+            await run("wristband", "clone", original.image, image)
         number = sum(one.serial == original.serial for one in self.wristbands.values())
         name = f"{original.name.split()[0]} clone" + (f" {number}" if number > 1 else "")
         self.wristbands[name] = copy = replace(original, name=name, image=image, verdict=None)

@@ -9,24 +9,25 @@ from click.testing import CliRunner
 
 from mesh.demo.cli import demo
 from mesh.demo.fiscal_acts import BURNT_BAR, FiscalDemo
-from mesh.demo.fiscal_event import REGISTERS, FiscalEvent
-from mesh.demo.fiscal_play import FiscalDemoResult, compare
+from mesh.demo.fiscal_event import DEVICES, REGISTERS
+from mesh.demo.fiscal_play import compare
+from mesh.demo.launcher import Launcher
 from mesh.demo.processes import ChildProcess, OutputLine
-from mesh.demo.stage import SilentStage
+from mesh.demo.stage import DemoResult, Stage
 
 SALES = [(1, 650, "cash"), (2, 500, "voucher"), (3, -450, "cash")]
 
 
 def finished_demo():
     """A day on which each register had a deposit, a voucher, a partial refund and a reprint."""
-    day = FiscalDemo(FiscalEvent(Path(), random.Random(1)), SilentStage(), None)
+    day = FiscalDemo(Launcher(Path(), DEVICES, None), Stage(), random.Random(1))
     for name in REGISTERS:
         child = ChildProcess(name, None, lambda _child, _line: None)
         child.output = [
             OutputLine(0.0, {"event": "paid", "receipt": receipt, "amount_minor": minor, "tenders": [{"kind": kind}]})
             for receipt, minor, kind in SALES
         ]
-        day.registers[name] = child
+        day.launcher.children[name] = child
         day.exempt.append((name, 1))
         day.refunds.append((name, 3, 1))
         day.copies.append((name, 1, 1))
@@ -85,7 +86,7 @@ def test_each_journal_fault_fails_a_check(corrupt):
 @pytest.mark.parametrize(("passed", "code"), [(True, 0), (False, 1)])
 def test_exit_code_reflects_the_checks(monkeypatch, code, *, passed):
     async def play(_seed, _stage):
-        return FiscalDemoResult({"ok": passed}, {"all is there": True, "in order": passed})
+        return DemoResult({"ok": passed}, {"all is there": True, "in order": passed}, [])
 
     monkeypatch.setattr("mesh.demo.cli.play_day", play)
     result = CliRunner().invoke(demo, ["--fiscal", "--json"])
