@@ -21,7 +21,7 @@ from gateway.forwarding.service import forward, report_status
 from gateway.settlement.options import ledger_options
 from gateway.upstreams.addresses import display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.payments.formats.ledger_address import LEDGER_PORT
@@ -53,15 +53,12 @@ def run(options: ProgramOptions, ledger_listen: Endpoint | None, shop_port: int 
     Unless --upstream names a settlement service, a device that also has the role settlement runs the ledger itself. Any
     other gateway takes the ledger's address from the venue configuration, or else finds it on the local network.
     """
-    with exit_on_error():
-        plan = plan_gateway(options, read_device_certificates(options.directory)[1].roles, ledger_listen)
-        if after_restore and plan.ledger is None:
-            raise LocalError(
-                "this gateway runs no ledger; nothing was started. Pass --after-restore to the one that does"
-            )
-        body = partial(_run_gateway, plan, shop_port, after_restore)
-        # Disable background forwarding: this command runs the upstreams itself, to serve `status` and `resend`.
-        run_program(replace(options, program="gateway", upstreams=()), body, role=Role.GATEWAY, emit_ready=False)
+    plan = plan_gateway(options, read_device_certificates(options.directory)[1].roles, ledger_listen)
+    if after_restore and plan.ledger is None:
+        raise LocalError("this gateway runs no ledger; nothing was started. Pass --after-restore to the one that does")
+    body = partial(_run_gateway, plan, shop_port, after_restore)
+    # Disable background forwarding: this command runs the upstreams itself, to serve `status` and `resend`.
+    run_program(replace(options, program="gateway", upstreams=()), body, role=Role.GATEWAY, emit_ready=False)
 
 
 async def _run_gateway(plan: GatewayPlan, shop_port: int | None, after_restore: bool, program: Program) -> None:
@@ -102,10 +99,9 @@ def secret(directory: Path) -> None:
     The secret is stored in DIR/webhook-secret. To rotate it, list the old and the new secret on separate lines:
     requests are signed with both.
     """
-    with exit_on_error():
-        load_identity(directory)  # Fails unless this is a device directory.
-        for key in read_secrets(directory):
-            echo(format_secret(key))
+    load_identity(directory)  # Fails unless this is a device directory.
+    for key in read_secrets(directory):
+        echo(format_secret(key))
 
 
 @gateway.command("dead-letters")
@@ -116,9 +112,8 @@ def dead_letters(directory: Path, as_json: bool) -> None:
 
     The device retries them while its program runs. They are removed from the list once delivered.
     """
-    with exit_on_error():
-        load_identity(directory)
-        letters = [letter for path in local_ledger_files(directory) for letter in read_dead_letters(path)]
+    load_identity(directory)
+    letters = [letter for path in local_ledger_files(directory) for letter in read_dead_letters(path)]
     for letter in letters:
         echo(json.dumps(asdict(letter), ensure_ascii=False) if as_json else str(letter))
     if not letters and not as_json:
@@ -141,14 +136,13 @@ def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) 
     Resending is idempotent, and works while the device is running. To resend to a settlement service, type
     'resend' in the running gateway instead.
     """
-    with exit_on_error():
-        addresses = parse_upstreams(upstreams)
-        if services := [str(address) for address in addresses if isinstance(address, SettlementAddress)]:
-            raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' in the running gateway")
-        since_s, scope = (0.0, "everything") if since is None else _resend_start(since)
-        names = [display_name(address.key) for address in addresses if not isinstance(address, SettlementAddress)]
-        for backend in rewind_cursors(local_ledger_files(directory), names, since_s):
-            echo(f"{scope} will be resent to {backend} while this device is running")
+    addresses = parse_upstreams(upstreams)
+    if services := [str(address) for address in addresses if isinstance(address, SettlementAddress)]:
+        raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' in the running gateway")
+    since_s, scope = (0.0, "everything") if since is None else _resend_start(since)
+    names = [display_name(address.key) for address in addresses if not isinstance(address, SettlementAddress)]
+    for backend in rewind_cursors(local_ledger_files(directory), names, since_s):
+        echo(f"{scope} will be resent to {backend} while this device is running")
 
 
 def _resend_start(since: datetime) -> tuple[float, str]:

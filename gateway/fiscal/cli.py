@@ -25,7 +25,7 @@ from gateway.fiscal.runner import AgentEvents, run_agent
 from gateway.fiscal.setup import Setup
 from gateway.fiscal.status import RejectedReceipt, register_statuses
 from mesh.commands.options import FILE, decimal_comma_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.core.certificate import parse_venue_root
 from mesh.payments.formats.csv_export import NumberCell, format_csv
 from mesh.payments.service.program import metrics_option
@@ -111,8 +111,7 @@ def run(
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
-    with exit_on_error():
-        trio.run(main)
+    trio.run(main)
 
 
 def _show_progress(output: Output, with_rejections: set[str], progress: AgentProgress) -> None:
@@ -137,7 +136,7 @@ def _show_progress(output: Output, with_rejections: set[str], progress: AgentPro
 @_JSON
 def status(directory: Path, *, as_json: bool) -> None:
     """Show each register's declared and pending sales. Works while the agent runs."""
-    with exit_on_error(), open_outbox_read_only(directory) as outbox:
+    with open_outbox_read_only(directory) as outbox:
         statuses = register_statuses(directory, load_identity(directory).root, outbox)
         if as_json:
             echo(json.dumps([asdict(row) for row in statuses]))
@@ -157,25 +156,24 @@ def reset(register: str, directory: Path, unsent: Path | None, decimal_comma: bo
     The API rejects older sales. The old system is decommissioned, and its unsent sales are listed here and in every
     export.
     """
-    with exit_on_error():
-        if unsent is not None:
-            require_absent(unsent)
-        identity = load_identity(directory)
-        with open_outbox(directory) as outbox:
-            provisioner = Setup(identity.root.venue_id, echo)
-            work = partial(reset_register, directory, identity.root, outbox, register, provisioner)
-            result = run_exclusively(directory, identity.root, outbox, work)
-            zone = service.load_register_config(outbox, result.system, identity.root).zone
-        rows = [
-            (number, format_timestamp(time_ms, zone), NumberCell(format_euros(minor)))
-            for number, time_ms, minor in unsent_rows(result.unsent)
-        ]
-        table = format_csv([("receipt", "time", "with VAT"), *rows], decimal_comma=decimal_comma, newline="\n")
-        if unsent is not None:
-            write_new_file(unsent, table.encode())
-        else:
-            echo_lines(table.splitlines()[1:])
-        echo(f"{register} continues with a new system. {len(rows)} sales are left for the accountant to declare")
+    if unsent is not None:
+        require_absent(unsent)
+    identity = load_identity(directory)
+    with open_outbox(directory) as outbox:
+        provisioner = Setup(identity.root.venue_id, echo)
+        work = partial(reset_register, directory, identity.root, outbox, register, provisioner)
+        result = run_exclusively(directory, identity.root, outbox, work)
+        zone = service.load_register_config(outbox, result.system, identity.root).zone
+    rows = [
+        (number, format_timestamp(time_ms, zone), NumberCell(format_euros(minor)))
+        for number, time_ms, minor in unsent_rows(result.unsent)
+    ]
+    table = format_csv([("receipt", "time", "with VAT"), *rows], decimal_comma=decimal_comma, newline="\n")
+    if unsent is not None:
+        write_new_file(unsent, table.encode())
+    else:
+        echo_lines(table.splitlines()[1:])
+    echo(f"{register} continues with a new system. {len(rows)} sales are left for the accountant to declare")
 
 
 @fiscal.command()
@@ -188,7 +186,7 @@ def export(file: Path, directory: Path, decimal_comma: bool) -> None:
     The archive contains signed sales, closings, and API requests and responses. Keep it for six years with the venue's
     root certificate, which is all that 'tapmesh fiscal check' needs.
     """
-    with exit_on_error(), open_outbox_read_only(directory) as outbox:
+    with open_outbox_read_only(directory) as outbox:
         require_absent(file)
         zone = outbox.fact(service.ZONE) or "Europe/Paris"
         root, now_ms = load_identity(directory).root, SYSTEM_RUNTIME.unix_ms()
@@ -202,9 +200,8 @@ def export(file: Path, directory: Path, decimal_comma: bool) -> None:
 @click.option("--root", type=FILE, required=True, help="The venue's root certificate, from a trusted source.")
 def check(file: Path, root: Path) -> None:
     """Verify an export's signatures and tables against the venue's root certificate."""
-    with exit_on_error():
-        authority = parse_venue_root(read_certificate(root, "the venue's certificate"))
-        summary = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
+    authority = parse_venue_root(read_certificate(root, "the venue's certificate"))
+    summary = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
     accepted = f"{summary.declared} of {summary.sales} sales have an API response that accepts them"
     echo(f"{summary.entries} entries verified. {accepted}")
     if summary.recovered:

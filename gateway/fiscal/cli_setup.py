@@ -23,7 +23,7 @@ from gateway.fiscal.resources import ApiError
 from gateway.fiscal.settings import read_settings
 from gateway.fiscal.setup import SIREN, Setup, key_path, read_key
 from mesh.commands.options import FILE
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import load_identity
@@ -65,21 +65,20 @@ def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> 
 
     Safe to run again after a failure or with a changed file: existing resources are reused and updated.
     """
-    with exit_on_error():
-        parsed = _validate(company, directory, api, key)
-        root = load_identity(directory).root
-        provisioner = Setup(root.venue_id, echo)
-        with open_outbox(directory) as outbox:
-            address = api or outbox.fact(service.API)
-            if address is None:
-                raise LocalError("the fiscal API's address is required: --api https://HOST. Nothing was sent")
-            _require_same_account(outbox, address, parsed.siren)
-            _store_configuration(outbox, parsed)
-            work = partial(_set_up, parsed, outbox, provisioner, directory, address, key)
-            try:
-                run_exclusively(directory, root, outbox, work)
-            except ApiError as error:
-                raise ApiError(f"{error}. Completed steps are kept: run this again") from error
+    parsed = _validate(company, directory, api, key)
+    root = load_identity(directory).root
+    provisioner = Setup(root.venue_id, echo)
+    with open_outbox(directory) as outbox:
+        address = api or outbox.fact(service.API)
+        if address is None:
+            raise LocalError("the fiscal API's address is required: --api https://HOST. Nothing was sent")
+        _require_same_account(outbox, address, parsed.siren)
+        _store_configuration(outbox, parsed)
+        work = partial(_set_up, parsed, outbox, provisioner, directory, address, key)
+        try:
+            run_exclusively(directory, root, outbox, work)
+        except ApiError as error:
+            raise ApiError(f"{error}. Completed steps are kept: run this again") from error
     echo("Everything is set up. 'tapmesh fiscal run' sends the sales")
 
 
@@ -158,17 +157,16 @@ def probe(directory: Path, answers: Path) -> None:
     Creates a temporary system and sends fewer than a hundred small records. Never use a live account: the records would
     stay in its journal permanently.
     """
-    with exit_on_error():
-        root = load_identity(directory).root
-        with open_outbox(directory) as outbox:
-            address, systems = outbox.fact(service.API), outbox.systems()
-            if address is None or not systems:
-                raise NotSetUp("the fiscal agent is not set up: run 'tapmesh fiscal setup' first")
-            if parse_api_address(address).host.startswith("live"):
-                raise LocalError(f"{address} is a live account: test records would stay in its journal permanently")
-            write_new_file(answers, b"")
-            location = outbox.fact(f"location of {systems[0].register}") or ""
-            run_exclusively(directory, root, outbox, partial(_probe, outbox, directory, root, location, answers))
+    root = load_identity(directory).root
+    with open_outbox(directory) as outbox:
+        address, systems = outbox.fact(service.API), outbox.systems()
+        if address is None or not systems:
+            raise NotSetUp("the fiscal agent is not set up: run 'tapmesh fiscal setup' first")
+        if parse_api_address(address).host.startswith("live"):
+            raise LocalError(f"{address} is a live account: test records would stay in its journal permanently")
+        write_new_file(answers, b"")
+        location = outbox.fact(f"location of {systems[0].register}") or ""
+        run_exclusively(directory, root, outbox, partial(_probe, outbox, directory, root, location, answers))
     echo(f"The agent uses these settings from its next start. All requests and responses are in {answers}")
 
 

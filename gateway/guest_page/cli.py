@@ -16,7 +16,7 @@ from gateway.guest_page.attempts import Network
 from gateway.guest_page.server import GuestServer, open_site
 from gateway.guest_page.settings import Organiser, make_settings, read_page_settings
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.commands.unpublished import office_command
 from mesh.errors import LocalError
 from mesh.office.state import load_office
@@ -45,11 +45,10 @@ def guest_page() -> None:
 @click.option("--time-zone", default="", help="The event's time zone, such as Europe/Berlin [default: the server's].")
 def settings_command(venue: Path, out: Path, contact: str, legal_url: str, time_zone: str) -> None:
     """Write the settings file for the guest page. Run this at the office."""
-    with exit_on_error():
-        require_creatable(out)
-        organiser = Organiser(contact, legal_url, time_zone)
-        office = trio.run(partial(load_office, venue, read_only=True))
-        write_new_file(out, make_settings(office, organiser).encode(), private=True)
+    require_creatable(out)
+    organiser = Organiser(contact, legal_url, time_zone)
+    office = trio.run(partial(load_office, venue, read_only=True))
+    write_new_file(out, make_settings(office, organiser).encode(), private=True)
     echo(f"Wrote the guest page's settings to {out}. Keep it secret: it yields every wristband's access code.")
     echo(f"Next, on the ledger's machine: sudo tapmesh board guest-page {out.name} --domain HOST")
     if not office.config.guest_page:
@@ -98,7 +97,7 @@ def run(
 ) -> None:
     """Serve the guest page until stopped (Ctrl-C). Put a reverse proxy with HTTPS in front of it."""
     queue_standard_output(as_json=as_json)
-    with exit_on_error(), open_site(read_page_settings(settings_file), ledger_address, state) as site:
+    with open_site(read_page_settings(settings_file), ledger_address, state) as site:
         freeze_loaded_objects()
         os.nice(_NICENESS)
         trio.run(_serve, GuestServer(site, proxies, log_to_stderr), endpoint, Output(as_json))

@@ -18,7 +18,6 @@ from gateway.office.pages import ROUTES
 from gateway.office.server import OfficeServer
 from mesh.commands.default_venue import default_venue
 from mesh.commands.options import DIRECTORY
-from mesh.commands.output import exit_on_error
 from mesh.errors import LocalError
 from mesh.office.join_server import WELCOME_PORT, JoinServerOptions
 from mesh.office.location import is_venue, nearby_venues, remember_venue
@@ -78,7 +77,7 @@ def office(
         Endpoint(host, 0), peers, mdns, None if interface is None else (interface,), is_transient=True
     )
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
-    with exit_on_error(), closing(Office(_choose_directory(venue), network, joining, ledger)) as state:
+    with closing(Office(_choose_directory(venue), network, joining, ledger)) as state:
         freeze_loaded_objects()
         trio.run(_serve_until_signal, state, port, announce)
 

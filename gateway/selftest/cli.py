@@ -13,7 +13,7 @@ from gateway.selftest.prompts import OperatorInput, OperatorPrompts
 from gateway.selftest.scenarios import TESTS, SelftestResult, SelftestRunner, SelftestVerdict
 from gateway.selftest.web_shop import ORDER_PREFIX, ShopClient
 from gateway.settlement.options import SHOP_PORT
-from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
+from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER
 from mesh.errors import LocalError
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.service.device_directory import DeviceDirectory
@@ -74,31 +74,30 @@ def selftest(
       tapmesh selftest --dir /var/lib/tapmesh/settlement --from 3
     """
     output = Output(as_json)
-    with exit_on_error():
-        ledger = find_ledger(directory)
-        register = _select_register(ledger, name, output)
-        configured_port = read_settings(directory).text("shop") or ""
-        shop = ShopClient(directory, port or (int(configured_port) if configured_port.isdecimal() else SHOP_PORT))
-        _cancel_leftover_orders(ledger, shop)
-        runner = SelftestRunner(
-            OperatorPrompts(output, OperatorInput(), register.device.name),
-            partial(ledger.snapshot, register.device),
-            shop,
-            register.device.name,
-            register.product,
-            {_METHODS[method] for method in methods or _METHODS},
-            silence,
-            register.currency,
-        )
-        results: dict[int, SelftestResult] = {}
-        try:
-            _run_tests(runner, first, results, output)
-        except KeyboardInterrupt:
-            next_test = first + len(results)
-            raise LocalError(
-                f"the test was stopped. Reconnect the register's network and power. To resume: tapmesh selftest "
-                f"--dir {directory} --from {next_test}"
-            ) from None
+    ledger = find_ledger(directory)
+    register = _select_register(ledger, name, output)
+    configured_port = read_settings(directory).text("shop") or ""
+    shop = ShopClient(directory, port or (int(configured_port) if configured_port.isdecimal() else SHOP_PORT))
+    _cancel_leftover_orders(ledger, shop)
+    runner = SelftestRunner(
+        OperatorPrompts(output, OperatorInput(), register.device.name),
+        partial(ledger.snapshot, register.device),
+        shop,
+        register.device.name,
+        register.product,
+        {_METHODS[method] for method in methods or _METHODS},
+        silence,
+        register.currency,
+    )
+    results: dict[int, SelftestResult] = {}
+    try:
+        _run_tests(runner, first, results, output)
+    except KeyboardInterrupt:
+        next_test = first + len(results)
+        raise LocalError(
+            f"the test was stopped. Reconnect the register's network and power. To resume: tapmesh selftest "
+            f"--dir {directory} --from {next_test}"
+        ) from None
     outcomes = {result.outcome for result in results.values()}
     if outcomes != {SelftestVerdict.PASSED}:
         raise click.exceptions.Exit(EXIT_OTHER if SelftestVerdict.FAILED in outcomes else EXIT_LOCAL)

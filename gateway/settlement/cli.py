@@ -28,7 +28,7 @@ from gateway.settlement.reports.summary_text import summary_lines
 from gateway.settlement.reports.takings_command import show_takings
 from gateway.settlement.storage.store import LedgerStore
 from mesh.commands.options import check_csv_outputs, decimal_comma_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.running import run_interruptible
 from mesh.errors import LocalError, StorageError
 from mesh.payments.formats.csv_export import encode_csv
@@ -139,8 +139,7 @@ def run(
                     nursery.cancel_scope.cancel()
 
     freeze_loaded_objects()
-    with exit_on_error():
-        trio.run(main)
+    trio.run(main)
 
 
 @settlement.command()
@@ -148,13 +147,12 @@ def run(
 @_JSON
 def show(directory: Path, as_json: bool) -> None:
     """Show what is owed to guests and bars, cash drawers, losses and warnings. Works while the service runs."""
-    with exit_on_error():
-        store = _locate(directory)
-        with store.read() as ledger:
-            if as_json:
-                echo(json.dumps(ledger_report(ledger)))
-                return
-            echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), store.contacts()))
+    store = _locate(directory)
+    with store.read() as ledger:
+        if as_json:
+            echo(json.dumps(ledger_report(ledger)))
+            return
+        echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), store.contacts()))
 
 
 @settlement.command()
@@ -162,10 +160,9 @@ def show(directory: Path, as_json: bool) -> None:
 @_JSON
 def summary(directory: Path, as_json: bool) -> None:
     """Show the closing summary: what guests paid in, and where it went. Works while the service runs."""
-    with exit_on_error():
-        with _locate(directory).read() as ledger:
-            closing = closing_summary(ledger)
-        echo_lines([json.dumps(summary_fields(closing))] if as_json else summary_lines(closing))
+    with _locate(directory).read() as ledger:
+        closing = closing_summary(ledger)
+    echo_lines([json.dumps(summary_fields(closing))] if as_json else summary_lines(closing))
 
 
 settlement.add_command(show_takings)
@@ -182,24 +179,23 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
 
     Remaining stock is deliveries ('tapmesh stock deliver') less the bar's sales and online shop orders.
     """
-    with exit_on_error():
-        check_csv_outputs(to_csv, to_sales, decimal_comma=decimal_comma)
-        with _locate(directory).read() as ledger:
-            if not ledger.is_up_to_date:
-                raise LocalError(f"stock is not available: {REBUILD_NEEDED}")
-            stocks, incomplete_bars, finality = (
-                ledger.reports.stock(),
-                ledger.reports.bars_behind(),
-                ledger.reports.finality(),
-            )
-        if as_json:
-            echo(json.dumps({**stock_report(stocks, incomplete_bars), **finality.fields()}))
-        else:
-            echo_lines(join_sections(stock_lines(stocks, incomplete_bars), finality.lines()))
-        if to_csv is not None:
-            _write_csv(to_csv, stock_rows(stocks), finality, decimal_comma)
-        if to_sales is not None:
-            _write_csv(to_sales, withdrawal_rows(stocks), finality, decimal_comma)
+    check_csv_outputs(to_csv, to_sales, decimal_comma=decimal_comma)
+    with _locate(directory).read() as ledger:
+        if not ledger.is_up_to_date:
+            raise LocalError(f"stock is not available: {REBUILD_NEEDED}")
+        stocks, incomplete_bars, finality = (
+            ledger.reports.stock(),
+            ledger.reports.bars_behind(),
+            ledger.reports.finality(),
+        )
+    if as_json:
+        echo(json.dumps({**stock_report(stocks, incomplete_bars), **finality.fields()}))
+    else:
+        echo_lines(join_sections(stock_lines(stocks, incomplete_bars), finality.lines()))
+    if to_csv is not None:
+        _write_csv(to_csv, stock_rows(stocks), finality, decimal_comma)
+    if to_sales is not None:
+        _write_csv(to_sales, withdrawal_rows(stocks), finality, decimal_comma)
 
 
 def _write_csv(path: Path, table: Iterable[Sequence[str | int]], finality: Finality, decimal_comma: bool) -> None:
@@ -210,14 +206,13 @@ def _write_csv(path: Path, table: Iterable[Sequence[str | int]], finality: Final
 @_DIRECTORY
 def verify(directory: Path) -> None:
     """Replay all entries, verify their signatures, and compare the result with the ledger. Read-only."""
-    with exit_on_error():
-        result = audit(directory, _locate(directory).root)
-        if result.differences:
-            raise StorageError(
-                f"the ledger differs from its own entries: {'; '.join(result.differences)}. Nothing was changed; the "
-                f"entries are authoritative. Restore a backup (see 'tapmesh settlement backup --help'); gateways then "
-                f"resend the later entries"
-            )
+    result = audit(directory, _locate(directory).root)
+    if result.differences:
+        raise StorageError(
+            f"the ledger differs from its own entries: {'; '.join(result.differences)}. Nothing was changed; the "
+            f"entries are authoritative. Restore a backup (see 'tapmesh settlement backup --help'); gateways then "
+            f"resend the later entries"
+        )
     echo(f"{result.entries} entries verified: the ledger matches its entries")
 
 
@@ -231,8 +226,7 @@ def backup(directory: Path, file: Path) -> None:
     the service. On PostgreSQL, use 'tapmesh settlement migrate --from FILE'. Gateways resend the entries that are newer
     than the backup.
     """
-    with exit_on_error():
-        entries = _locate(directory).back_up(file)
+    entries = _locate(directory).back_up(file)
     echo(f"backed up {entries} entries to {file}; the integrity check passed")
 
 
@@ -251,16 +245,15 @@ def migrate(directory: Path, backup_file: Path | None, replace: bool) -> None:
     Stop the service, and add ledger = "postgresql://USER@HOST/DATABASE" to its device.toml first. The database changes
     only if every row reads back unchanged and the copy passes 'settlement verify'.
     """
-    with exit_on_error():
-        store = configured_database(directory, load_identity(directory).root)
-        if store is None:
-            raise LocalError(
-                f'no database is configured: add ledger = "postgresql://USER@HOST/DATABASE" to '
-                f"{directory / SETTINGS_FILE}. Nothing was changed"
-            )
-        from gateway.settlement import migration  # noqa: PLC0415  (optional dependency)
+    store = configured_database(directory, load_identity(directory).root)
+    if store is None:
+        raise LocalError(
+            f'no database is configured: add ledger = "postgresql://USER@HOST/DATABASE" to '
+            f"{directory / SETTINGS_FILE}. Nothing was changed"
+        )
+    from gateway.settlement import migration  # noqa: PLC0415  (optional dependency)
 
-        entries = run_interruptible(partial(migration.migrate, store, backup_file, replace=replace, report=echo))
+    entries = run_interruptible(partial(migration.migrate, store, backup_file, replace=replace, report=echo))
     echo(f"migrated {entries} entries to {store}: the ledger matches its entries")
     if backup_file is None:
         echo(f"The old file is now {directory / MIGRATED_FILE}, and is no longer used")

@@ -59,7 +59,7 @@ def track_changes(context: click.Context, venue: Path) -> None:
         if tracker.has_changes():
             print_notice(tracker.advice(), context)
 
-    context.call_on_close(report)
+    context.find_root().call_on_close(report)  # The root prints an error first.
 
 
 @contextmanager

@@ -4,11 +4,11 @@ import json
 
 from click.testing import CliRunner
 
-from gateway.office.commands.exposure import exposure
+from mesh.cli import main
 
 
 def run(*arguments):
-    return CliRunner().invoke(exposure, arguments)
+    return CliRunner().invoke(main, ["exposure", *arguments])
 
 
 def figures(*arguments):

@@ -12,10 +12,10 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.fiscal.cli import fiscal
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
+from mesh.cli import main
 from mesh.core.kinds import Lane, Role
 from mesh.payments.formats.fiscal_mark import verify_mark
 from mesh.shell.identity.keys import load_identity
@@ -263,5 +263,5 @@ def test_commands_that_write_are_refused_while_another_machine_sends(site, monke
     site.start_agent().until("ready")
     company, answers = site.directory / "company.toml", site.directory / "answers"
     for words in (["setup", company], ["reset", "Bar A"], ["probe", "--answers", answers]):
-        result = CliRunner().invoke(fiscal, [*map(str, words), "--dir", str(other)])
+        result = CliRunner().invoke(main, ["fiscal", *map(str, words), "--dir", str(other)])
         assert result.exit_code == 2 and "stopped on every machine" in unwrap(result.output)

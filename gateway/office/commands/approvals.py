@@ -18,7 +18,7 @@ from gateway.office.commands.publish import (
 )
 from mesh.commands.inspection import print_json
 from mesh.commands.options import venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.errors import LocalError
 from mesh.office.approvals import OpenApproval, list_approvals, release_approvals
 from mesh.office.venue import read_config
@@ -41,10 +41,9 @@ def approvals_command(venue: Path, *, as_json: bool, **network: Any) -> None:
     The ledger approves a tap above the offline limits by reserving its amount. The reader uses or releases the
     approval within minutes, unless it fails or loses its network.
     """
-    with exit_on_error():
-        publication = sync_with_devices(venue, **network, quiet=True)
-        print_registry_update(publication.recovery)
-        found, currency = trio.run(list_approvals, venue), read_config(venue).currency
+    publication = sync_with_devices(venue, **network, quiet=True)
+    print_registry_update(publication.recovery)
+    found, currency = trio.run(list_approvals, venue), read_config(venue).currency
     if as_json:
         print_json({"approvals": _fields(found), "currency": currency.code, "reached": bool(publication.reached)})
         return
@@ -73,15 +72,14 @@ def release_command(number: str | None, device: str | None, venue: Path, *, as_j
     Example:
       tapmesh venue release 3f9a-77c2 --venue ./event
     """
-    with exit_on_error():
-        if number is None and device is None:
-            raise LocalError("give a wristband's number or --device. 'tapmesh venue approvals' lists both")
-        sync = partial(sync_with_devices, venue, **network, quiet=True)
+    if number is None and device is None:
+        raise LocalError("give a wristband's number or --device. 'tapmesh venue approvals' lists both")
+    sync = partial(sync_with_devices, venue, **network, quiet=True)
+    publication = sync()
+    print_registry_update(publication.recovery)
+    released, currency = trio.run(release_approvals, venue, number, device), read_config(venue).currency
+    if released and publication.reached:
         publication = sync()
-        print_registry_update(publication.recovery)
-        released, currency = trio.run(release_approvals, venue, number, device), read_config(venue).currency
-        if released and publication.reached:
-            publication = sync()
     if as_json:
         print_json({"released": _fields(released), "currency": currency.code, "reached": bool(publication.reached)})
     else:

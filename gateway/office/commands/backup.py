@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.options import DIRECTORY, venue_option
-from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.output import echo_lines
 
 
 @click.command("backup")
@@ -25,7 +25,6 @@ def backup_command(file: Path, venue: Path, ledger_dir: Path | None, *, no_ledge
 
     if ledger_dir and no_ledger:
         raise click.UsageError("give either --ledger-dir or --no-ledger")
-    with exit_on_error():
-        ledger = None if no_ledger else backup.find_ledger_directory(venue, ledger_dir)
-        backup.write_full_backup(venue, ledger, file)
+    ledger = None if no_ledger else backup.find_ledger_directory(venue, ledger_dir)
+    backup.write_full_backup(venue, ledger, file)
     echo_lines(backup.describe_backup(ledger))

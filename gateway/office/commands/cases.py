@@ -34,7 +34,7 @@ from gateway.office.text.charges import charge_fields, charge_lines
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import DIRECTORY, FILE, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX
@@ -111,7 +111,7 @@ def list_cases(*, only_open: bool, as_json: bool, **location: Any) -> None:
     Reads any device or the ledger, running or stopped. At the office, 'list', 'show' and 'history' first fetch updates
     from the devices; to skip that, pass the event directory as DIR.
     """
-    with exit_on_error(), open_cases(_source_directory(**location)) as source:
+    with open_cases(_source_directory(**location)) as source:
         found = [case for case in find_cases(source) if case.resolution is None or not only_open]
         document = cases_document(source, found)
     if as_json:
@@ -130,7 +130,7 @@ def show(name: str, *, as_json: bool, **location: Any) -> None:
 
     A wristband's number shows all of its cases. Times are by each reader's clock, in this machine's time zone.
     """
-    with exit_on_error(), open_cases(_source_directory(**location)) as source:
+    with open_cases(_source_directory(**location)) as source:
         document = show_document(source, name)
     if as_json:
         print_json(document)
@@ -145,7 +145,7 @@ def show(name: str, *, as_json: bool, **location: Any) -> None:
 @_JSON
 def history(number: str, *, as_json: bool, **location: Any) -> None:
     """Show a wristband's balance and all its taps, with the tap ids for 'cases resolve --from'."""
-    with exit_on_error(), open_cases(_source_directory(**location)) as source:
+    with open_cases(_source_directory(**location)) as source:
         document = history_document(source, select_wristband(source, number))
     if as_json:
         print_json(document)
@@ -190,14 +190,11 @@ def find(
       tapmesh cases find 3f9a-77c2
       tapmesh cases find --till Entrance --amount 50 --at 21:14
     """
-    with exit_on_error():
-        if (number is None) == ({till, amount, at} == {None}):
-            raise LocalError("give either a wristband's number, or at least one of --till, --amount and --at")
-        query = TopUpQuery(till, at=None if at is None else parse_moment(at, "--at"), within_minutes=within)
-        directory = _source_directory(None, **location)
-        document = (
-            find_by_top_up(directory, query, amount, limit) if number is None else find_by_number(directory, number)
-        )
+    if (number is None) == ({till, amount, at} == {None}):
+        raise LocalError("give either a wristband's number, or at least one of --till, --amount and --at")
+    query = TopUpQuery(till, at=None if at is None else parse_moment(at, "--at"), within_minutes=within)
+    directory = _source_directory(None, **location)
+    document = find_by_top_up(directory, query, amount, limit) if number is None else find_by_number(directory, number)
     if as_json:
         print_json(document)
     else:
@@ -213,12 +210,11 @@ def export(
     name: str, place: Path | None, directory: Path | None, venue: Path | None, out: Path | None, *, as_json: bool
 ) -> None:
     """Write a case's proof, which anyone can verify with the venue's certificate."""
-    with exit_on_error():
-        with open_cases(_source_directory(place, directory, venue)) as source:
-            case = select_case(name, find_cases(source))
-            proof = prove_case(case, source.root)
-        path = out or Path(f"case-{case.id}.cbor")
-        write_new_file(path, proof.data)
+    with open_cases(_source_directory(place, directory, venue)) as source:
+        case = select_case(name, find_cases(source))
+        proof = prove_case(case, source.root)
+    path = out or Path(f"case-{case.id}.cbor")
+    write_new_file(path, proof.data)
     if as_json:
         print_json({"file": str(path), **proof_fields(proof)})
         return
@@ -235,15 +231,14 @@ def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
 
     Exit code: 0 if FILE proves a double spend, 3 if it does not, 2 if a file cannot be read.
     """
-    with exit_on_error():
-        root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-        data = read_file(file, bytes_max=DOUBLE_SPEND_BYTES_MAX, meaning="a double-spend proof")
-        try:
-            fields = proof_fields(verify_proof(data, root))
-        except PeerError as error:
-            if as_json:
-                print_json({"valid": False, "reason": str(error)})
-            raise InvalidProof(f"{file} does not prove a double spend: {error}") from error
+    root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
+    data = read_file(file, bytes_max=DOUBLE_SPEND_BYTES_MAX, meaning="a double-spend proof")
+    try:
+        fields = proof_fields(verify_proof(data, root))
+    except PeerError as error:
+        if as_json:
+            print_json({"valid": False, "reason": str(error)})
+        raise InvalidProof(f"{file} does not prove a double spend: {error}") from error
     if as_json:
         print_json({"valid": True, **fields})
     else:
@@ -298,23 +293,22 @@ def resolve(
       tapmesh cases resolve 3f9a-77c2 write-off --venue ./event
       tapmesh cases resolve 3f9a-77c2 charge --venue ./event
     """
-    with exit_on_error():
-        if action in {"write-off", "charge"} and (keep, first) != (None, None):
-            raise LocalError(f"{action} cannot be combined with --keep or --from. Nothing was changed")
-        if last is not None and first is None:
-            raise LocalError("--to needs --from. Nothing was changed")
-        if action == "charge":
-            decide_and_publish(venue, network, partial(_charge, venue, name, amount, as_json=as_json))
-            return
-        if amount is not None:
-            raise LocalError("--amount is only for charge. Nothing was changed")
-        sync = partial(sync_with_devices, venue, **network, quiet=True)
-        publication = fetch_entries(venue, **network)
-        recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep, first, last))
-        if not as_json:
-            echo_lines(cases_text.decision_lines(recorded, is_informed=bool(publication.reached)))
-        if publication.reached and recorded.draft.is_new:
-            publication = sync()
+    if action in {"write-off", "charge"} and (keep, first) != (None, None):
+        raise LocalError(f"{action} cannot be combined with --keep or --from. Nothing was changed")
+    if last is not None and first is None:
+        raise LocalError("--to needs --from. Nothing was changed")
+    if action == "charge":
+        decide_and_publish(venue, network, partial(_charge, venue, name, amount, as_json=as_json))
+        return
+    if amount is not None:
+        raise LocalError("--amount is only for charge. Nothing was changed")
+    sync = partial(sync_with_devices, venue, **network, quiet=True)
+    publication = fetch_entries(venue, **network)
+    recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep, first, last))
+    if not as_json:
+        echo_lines(cases_text.decision_lines(recorded, is_informed=bool(publication.reached)))
+    if publication.reached and recorded.draft.is_new:
+        publication = sync()
     _report(venue, publication, recorded_fields(recorded, publication.reached) if as_json else None)
 
 
@@ -360,14 +354,13 @@ def credit_top_up(
     Example:
       tapmesh cases credit-top-up 3f9a-77c2 50.00 --till Entrance --venue ./event
     """
-    with exit_on_error():
-        sync = partial(sync_with_devices, venue, **network, quiet=True)
-        publication = fetch_entries(venue, **network)
-        recorded = trio.run(partial(record_top_up_credit, venue, number, amount, till, count))
-        if not as_json:
-            echo_lines(cases_text.top_up_credit_lines(recorded, is_informed=bool(publication.reached)))
-        if publication.reached and recorded.is_new:
-            publication = sync()
+    sync = partial(sync_with_devices, venue, **network, quiet=True)
+    publication = fetch_entries(venue, **network)
+    recorded = trio.run(partial(record_top_up_credit, venue, number, amount, till, count))
+    if not as_json:
+        echo_lines(cases_text.top_up_credit_lines(recorded, is_informed=bool(publication.reached)))
+    if publication.reached and recorded.is_new:
+        publication = sync()
     _report(venue, publication, top_up_credit_fields(recorded, publication.reached) if as_json else None)
 
 

@@ -12,7 +12,7 @@ from gateway.office.commands.publish import network_options, try_publish
 from gateway.office.text.lists import chip_price_lines, product_row
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_price_file, yes_option
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.office.list_import import PricePreview, import_prices
 from mesh.office.state import load_office
 from mesh.payments.formatting.table import format_table
@@ -48,29 +48,26 @@ def publish(prices: Path, venue: Path, *, dry_run: bool, yes: bool, **network: A
     def review(preview: PricePreview, config: VenueConfig) -> None:
         dialogue.review_prices(preview, chip_price_lines(preview, config))
 
-    with exit_on_error():
-        import_prices(venue, read_price_file(prices), dialogue.note, review, dry_run=dry_run)
-        if dry_run:
-            dialogue.end_dry_run()
-            return
-        if_unreached = "No bar was reached, so none has the new prices yet"
-        try_publish(venue, **network, subject="list", if_unreached=if_unreached)
+    import_prices(venue, read_price_file(prices), dialogue.note, review, dry_run=dry_run)
+    if dry_run:
+        dialogue.end_dry_run()
+        return
+    if_unreached = "No bar was reached, so none has the new prices yet"
+    try_publish(venue, **network, subject="list", if_unreached=if_unreached)
 
 
 @catalogue.command()
 @venue_option
 def show(venue: Path) -> None:
     """Show the office's current price list."""
-    with exit_on_error():
-        office = trio.run(load_office, venue)
-        currency, lists = office.config.currency, office.views.catalogue.rivals()
-        if not lists:
-            echo("There is no price list yet: staff enter amounts manually. See 'tapmesh catalogue publish --help'")
-            return
-        if len(lists) > 1:
-            echo(
-                f"{len(lists)} price lists were published at the same time. All bars use this one until you publish "
-                "again:"
-            )
-        rows = [product_row(product, lists[0], currency) for product in lists[0].products]
-        echo_lines(format_table([("No.", "Product", "Price", "VAT", "Category", "Details"), *rows], "><>><"))
+    office = trio.run(load_office, venue)
+    currency, lists = office.config.currency, office.views.catalogue.rivals()
+    if not lists:
+        echo("There is no price list yet: staff enter amounts manually. See 'tapmesh catalogue publish --help'")
+        return
+    if len(lists) > 1:
+        echo(
+            f"{len(lists)} price lists were published at the same time. All bars use this one until you publish again:"
+        )
+    rows = [product_row(product, lists[0], currency) for product in lists[0].products]
+    echo_lines(format_table([("No.", "Product", "Price", "VAT", "Category", "Details"), *rows], "><>><"))

@@ -16,7 +16,7 @@ from gateway.office.commands.join_sheet import render_code_sheet
 from gateway.office.commands.publish import print_registry_update, sync_registry, warn_if_restored
 from mesh.commands.list_import import ImportDialogue, read_list_file
 from mesh.commands.options import interface_option, out_option, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.core.text import format_count
 from mesh.limits import JOIN_CSV_BYTES_MAX
 from mesh.office.devices import issue_codes, withdraw_code
@@ -133,10 +133,9 @@ def welcome(
     if interface is not None and listen.host == EVERY_INTERFACE:
         listen = Endpoint(interface, listen.port)
     options = JoinServerOptions(listen, mdns, interface, until_all_joined)
-    with exit_on_error():
-        sync_registry(venue)
-        queue_standard_output(as_json=as_json)
-        trio.run(run_join_server, venue, options, Output(as_json))
+    sync_registry(venue)
+    queue_standard_output(as_json=as_json)
+    trio.run(run_join_server, venue, options, Output(as_json))
 
 
 @click.command()
@@ -144,16 +143,15 @@ def welcome(
 @click.option("--withdraw", metavar="NAME", help="Invalidate this device's unused code.")
 def codes(venue: Path, withdraw: str | None) -> None:
     """List the status of all join codes, or withdraw a lost one."""
-    with exit_on_error():
-        if withdraw is None:
-            sync_registry(venue)
-        else:
-            trio.run(withdraw_code, venue, withdraw, print_registry_update)
-        office, now_s = open_office(venue), time.time()
-        warn_if_restored(venue)
-        issued = office.authority.active_devices()
-        lines = sorted(office.lines(), key=lambda line: line.place.name)
-        rows = [(code_status(line, issued, now_s).value, *_device_cells(line.place)) for line in lines]
+    if withdraw is None:
+        sync_registry(venue)
+    else:
+        trio.run(withdraw_code, venue, withdraw, print_registry_update)
+    office, now_s = open_office(venue), time.time()
+    warn_if_restored(venue)
+    issued = office.authority.active_devices()
+    lines = sorted(office.lines(), key=lambda line: line.place.name)
+    rows = [(code_status(line, issued, now_s).value, *_device_cells(line.place)) for line in lines]
     if rows:
         echo_lines(format_table([("Status", *_DEVICE_HEADINGS), *rows]))
     else:
@@ -172,8 +170,7 @@ def root(venue: Path, out: Path) -> None:
 
     The certificate is public. Anyone can use it to verify logs and double-spend proofs.
     """
-    with exit_on_error():
-        identity = load_identity(venue / MANAGER_DIRECTORY)
-        source = identity.directory / "root.pem"
-        write_new_file(out, read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the venue's root certificate"))
+    identity = load_identity(venue / MANAGER_DIRECTORY)
+    source = identity.directory / "root.pem"
+    write_new_file(out, read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the venue's root certificate"))
     echo(f"Wrote the root certificate to {out}. Venue fingerprint {identity.root.fingerprint}")

@@ -12,7 +12,7 @@ from rich.console import Console
 
 from gateway.office.commands.plan import split_assignment, with_readers
 from mesh.commands.options import FILE
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.limits import PLAN_BYTES_MAX
 from mesh.office.exposure import WRISTBANDS_MAX, estimate_exposure
 from mesh.office.planning.draft import CloneAssumptions, PlanDraft
@@ -65,15 +65,14 @@ def exposure(
     if example:
         click.echo(EXAMPLE, nl=False)
         return
-    with exit_on_error():
-        draft = _load_draft(plan_file, options)
-        config = None if venue is None else read_config(venue)
-        tickets = TicketExposure(0, 0, 0) if venue is None else read_ticket_exposure(venue)
-        if plot is not None:
-            require_plot_file(plot)
-        clones, stolen, currency = estimate_exposure(draft, config, options)
-        if plot is not None:
-            save_plot(clones, currency, plot)
+    draft = _load_draft(plan_file, options)
+    config = None if venue is None else read_config(venue)
+    tickets = TicketExposure(0, 0, 0) if venue is None else read_ticket_exposure(venue)
+    if plot is not None:
+        require_plot_file(plot)
+    clones, stolen, currency = estimate_exposure(draft, config, options)
+    if plot is not None:
+        save_plot(clones, currency, plot)
     keys = KeySettings.of(config)
     if in_json:
         echo(

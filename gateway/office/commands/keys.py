@@ -20,7 +20,7 @@ from gateway.office.commands.publish import (
 )
 from gateway.office.text.keys import describe_waiting, holder_lines, key_warnings, setting_lines
 from mesh.commands.options import venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.office import key_rollout
 from mesh.office.key_rollout import RolloutStep, read_key_status
 from mesh.payments.formatting.table import join_sections
@@ -38,9 +38,8 @@ def show(venue: Path) -> None:
 
     This shows what the office last heard. To update it, run 'tapmesh venue publish'.
     """
-    with exit_on_error():
-        status = trio.run(read_key_status, venue)
-        warn_if_restored(venue)
+    status = trio.run(read_key_status, venue)
+    warn_if_restored(venue)
     echo_lines(join_sections(setting_lines(status), holder_lines(status.holders), key_warnings(status, venue)))
 
 
@@ -70,9 +69,8 @@ def on(venue: Path, personalise: str | None, *, keyed_only: bool | None, **netwo
       tapmesh venue keys on --keyed-only --personalise office --venue ./event
     """
     in_bulk = None if personalise is None else personalise == "office"
-    with exit_on_error():
-        step = partial(key_rollout.turn_on, venue, keyed_only=keyed_only, in_bulk=in_bulk)
-        _roll_out(venue, network, step, pending="Keyed wristbands are NOT ON yet")
+    step = partial(key_rollout.turn_on, venue, keyed_only=keyed_only, in_bulk=in_bulk)
+    _roll_out(venue, network, step, pending="Keyed wristbands are NOT ON yet")
 
 
 @keys.command()
@@ -83,8 +81,7 @@ def off(venue: Path, **network: Any) -> None:
 
     Wristbands that are already keyed stay keyed and keep paying.
     """
-    with exit_on_error():
-        _roll_out(venue, network, partial(key_rollout.turn_off, venue))
+    _roll_out(venue, network, partial(key_rollout.turn_off, venue))
 
 
 @keys.command()
@@ -98,8 +95,7 @@ def rotate(venue: Path, **network: Any) -> None:
 
     An event has only three rotations. They do not lock out a till that personalises wristbands.
     """
-    with exit_on_error():
-        _roll_out(venue, network, partial(key_rollout.rotate, venue), pending="The new key is NOT ACTIVE yet")
+    _roll_out(venue, network, partial(key_rollout.rotate, venue), pending="The new key is NOT ACTIVE yet")
 
 
 def _roll_out(

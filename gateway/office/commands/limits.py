@@ -10,7 +10,7 @@ import click
 from gateway.office.text.settings import limit_lines
 from mesh.commands.default_venue import default_venue
 from mesh.commands.options import DIRECTORY, track_venue
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.venue_settings import setting_options
 from mesh.office.limits import LIMITS, change_limits
 from mesh.office.planning.plan import format_length, parse_length
@@ -45,13 +45,12 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
       tapmesh venue limits --venue ./event --ceiling 120 --velocity 10/5m
       tapmesh venue limits --venue ./event --payout-cap 200 --till-payouts 5000
     """
-    with exit_on_error():
-        if suggests:
-            _print_suggestion(read_config(venue).currency if venue else currency_of(currency), venue, options)
-        else:
-            venue = venue or default_venue()
-            period = read_config(venue).limits.period if next_period else None
-            echo_lines(limit_lines(change_limits(venue, options, end_period=period).after))
+    if suggests:
+        _print_suggestion(read_config(venue).currency if venue else currency_of(currency), venue, options)
+    else:
+        venue = venue or default_venue()
+        period = read_config(venue).limits.period if next_period else None
+        echo_lines(limit_lines(change_limits(venue, options, end_period=period).after))
 
 
 def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str, Any]) -> None:

@@ -17,7 +17,7 @@ from gateway.office.commands.publish import (
 from gateway.office.text.adjustments import signed_text
 from gateway.office.text.office_warnings import name_lines
 from mesh.commands.options import venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.office.adjustments.missing_taps import sign_off_and_post
 from mesh.office.manager import as_manager
@@ -64,11 +64,10 @@ def write_off(
     if tonight and night is not None:
         raise click.UsageError("pass either --night or --tonight; nothing was changed")
     sign_off_type = SignOffType.WRITTEN_OFF if tonight or night else SignOffType.LOST
-    with exit_on_error():
-        check_reason(reason)
-        decide_and_publish(
-            venue, network, partial(_sign_off, venue, name, sign_off_type, night, reason, dry_run=dry_run, yes=yes)
-        )
+    check_reason(reason)
+    decide_and_publish(
+        venue, network, partial(_sign_off, venue, name, sign_off_type, night, reason, dry_run=dry_run, yes=yes)
+    )
 
 
 @click.command("close-for")
@@ -87,9 +86,8 @@ def close_for(name: tuple[str, ...], venue: Path, night: int, reason: str, **net
     Example:
       tapmesh night close-for "Bar B" --night 1 --venue ./event
     """
-    with exit_on_error():
-        check_reason(reason)
-        decide_and_publish(venue, network, partial(_sign_off, venue, name, SignOffType.CLOSED, night, reason))
+    check_reason(reason)
+    decide_and_publish(venue, network, partial(_sign_off, venue, name, SignOffType.CLOSED, night, reason))
 
 
 @click.command("end-event")
@@ -107,8 +105,7 @@ def end_event_command(venue: Path, night: int | None, *, undo: bool, **network: 
     Example:
       tapmesh night end-event --night 2 --venue ./event
     """
-    with exit_on_error():
-        decide_and_publish(venue, network, partial(_resume if undo else _end, venue, night))
+    decide_and_publish(venue, network, partial(_resume if undo else _end, venue, night))
 
 
 def _sign_off(

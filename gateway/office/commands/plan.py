@@ -15,7 +15,7 @@ from rich.console import Console
 from rich.progress import Progress
 
 from mesh.commands.options import FILE
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.limits import PLAN_BYTES_MAX, PLAN_SAMPLES_MAX, PLAN_SEED_MAX
 from mesh.office.planning.analysis import analyse_plan, as_json
 from mesh.office.planning.draft import NOTHING, PlanDraft, parse_courier, parse_outage, split_names, with_zone
@@ -78,20 +78,19 @@ def plan(plan_file: Path | None, plot: Path | None, *, example: bool, in_json: b
     if example:
         click.echo(EXAMPLE, nl=False)
         return
-    with exit_on_error():
-        draft, venue = _load_plan(plan_file, options)
-        if plot is not None:
-            require_plot_file(plot)
-        with _progress_bar() as progress:
-            analysis = analyse_plan(venue, draft.seed, draft.samples, progress)
-        if plot is not None:
-            save_plot(analysis, plot)
-        if in_json:
-            echo(json.dumps(as_json(analysis), indent=2))
-            return
-        show(analysis, Console(highlight=False))
-        if plot is not None:
-            echo(f"Plot written to {plot}.")
+    draft, venue = _load_plan(plan_file, options)
+    if plot is not None:
+        require_plot_file(plot)
+    with _progress_bar() as progress:
+        analysis = analyse_plan(venue, draft.seed, draft.samples, progress)
+    if plot is not None:
+        save_plot(analysis, plot)
+    if in_json:
+        echo(json.dumps(as_json(analysis), indent=2))
+        return
+    show(analysis, Console(highlight=False))
+    if plot is not None:
+        echo(f"Plot written to {plot}.")
 
 
 def _load_plan(path: Path | None, options: dict[str, Any]) -> tuple[PlanDraft, VenuePlan]:

@@ -18,7 +18,7 @@ import trio
 from gateway.office.confirmations import ListConfirmations
 from gateway.office.text.office_warnings import list_status_lines, merge_lines, unknown_zone_lines, unreached_lines
 from mesh.commands.options import interface_option, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
@@ -150,8 +150,7 @@ def publish(venue: Path, **network: Any) -> None:
       tapmesh venue publish --venue ./event --peer 192.0.2.31:7400
       tapmesh venue publish --ledger https://ledger.example.org:7443
     """
-    with exit_on_error():
-        publish_to_devices(venue, **network)
+    publish_to_devices(venue, **network)
 
 
 def sync_with_devices(
@@ -264,9 +263,8 @@ def moved(venue: Path) -> None:
     Use this only if the event has not changed since the directory was copied. Printed join codes then stay valid. After
     restoring a backup, run 'tapmesh venue publish' instead, to recover later changes from the devices.
     """
-    with exit_on_error():
-        open_authority(venue / AUTHORITY_DIRECTORY)
-        confirm_moved(venue)
+    open_authority(venue / AUTHORITY_DIRECTORY)
+    confirm_moved(venue)
     echo(f"The office now uses {venue}. Do not use the original directory any more.")
 
 

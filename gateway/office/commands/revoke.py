@@ -19,7 +19,7 @@ from gateway.office.commands.publish import print_registry_update
 from gateway.office.text.keys import key_warnings
 from gateway.office.text.revoke import found_lines, preview_lines, timeline_lines
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error, is_declined
+from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.commands.unpublished import report_unpublished
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.enrolment import encode_bootstrap_bundle
@@ -127,26 +127,25 @@ def revoke_command(  # noqa: PLR0913 - one parameter per option
       tapmesh venue revoke "Bar A" --venue ./event --cut 5e1fa0c2:118 --dry-run
     """
     request = _combine_cutoffs(cuts)
-    with exit_on_error():
-        if list_entries or around is not None:
-            if cuts or out is not None:
-                raise click.UsageError("--list and --around cannot be combined with --cut or --out; nothing was signed")
-            around_ms = None if around is None else _unix_ms(around)
-            echo_lines(timeline_lines(trio.run(read_device_record, venue, name), around_ms))
-            return
-        if out is not None:
-            require_absent(out)
-        if dry_run:
-            preview = trio.run(preview_revocation, venue, name, request)
-            echo_lines(preview_lines(preview))
-            if not exclude_payouts:
-                require_payouts_covered(preview)
-            echo("Dry run: nothing was signed. To go ahead, repeat the command without --dry-run.")
-            return
-        review = partial(_review, is_confirmed=yes)
-        result = trio.run(partial(revoke, venue, name, request, review=review, exclude_payouts=exclude_payouts))
-        if out is not None:
-            write_new_file(out, encode_bootstrap_bundle(trio.run(build_bootstrap, venue)), private=True)
+    if list_entries or around is not None:
+        if cuts or out is not None:
+            raise click.UsageError("--list and --around cannot be combined with --cut or --out; nothing was signed")
+        around_ms = None if around is None else _unix_ms(around)
+        echo_lines(timeline_lines(trio.run(read_device_record, venue, name), around_ms))
+        return
+    if out is not None:
+        require_absent(out)
+    if dry_run:
+        preview = trio.run(preview_revocation, venue, name, request)
+        echo_lines(preview_lines(preview))
+        if not exclude_payouts:
+            require_payouts_covered(preview)
+        echo("Dry run: nothing was signed. To go ahead, repeat the command without --dry-run.")
+        return
+    review = partial(_review, is_confirmed=yes)
+    result = trio.run(partial(revoke, venue, name, request, review=review, exclude_payouts=exclude_payouts))
+    if out is not None:
+        write_new_file(out, encode_bootstrap_bundle(trio.run(build_bootstrap, venue)), private=True)
     print_registry_update(result.recovery)
     _print_revocation(result)
     if out is not None:
@@ -178,8 +177,7 @@ def found_command(name: str, venue: Path, *, withdraw: bool, yes: bool) -> None:
         if not yes and is_declined(f"Mark {device.name} as {state}?"):
             raise LocalError("not confirmed, so nothing was signed")
 
-    with exit_on_error():
-        device = trio.run(partial(mark_found, venue, name, print_registry_update, is_back=not withdraw, review=review))
+    device = trio.run(partial(mark_found, venue, name, print_registry_update, is_back=not withdraw, review=review))
     echo(f"Marked as {state}: {describe_device(device)}.")
     report_unpublished(venue)
 
@@ -198,8 +196,7 @@ def retire_command(name: str, venue: Path) -> None:
     Example:
       tapmesh venue retire "Bar B" --venue ./event
     """
-    with exit_on_error():
-        certificate, is_new = trio.run(retire, venue, name, print_registry_update)
+    certificate, is_new = trio.run(retire, venue, name, print_registry_update)
     echo(
         f"{'Retired' if is_new else 'Already retired'}: {describe_device(certificate)}. Its name can be reused; its "
         "join code no longer works."
@@ -225,8 +222,7 @@ def rotate_command(venue: Path) -> None:
     Every active device except couriers receives the new key, and older data stays readable. Revoking a device replaces
     the key automatically.
     """
-    with exit_on_error():
-        rotated = trio.run(rotate_bundle_key, venue)
+    rotated = trio.run(rotate_bundle_key, venue)
     _print_rotation(rotated)
 
 

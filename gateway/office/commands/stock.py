@@ -12,7 +12,7 @@ from gateway.office.commands.publish import network_options, try_publish
 from gateway.office.text.lists import delivered_rows, describe_delivery, movement_rows
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file, yes_option
 from mesh.commands.options import FILE, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.limits import STOCK_CSV_BYTES_MAX
 from mesh.office.list_import import DeliveryPreview, import_delivery
 from mesh.office.state import load_office
@@ -50,20 +50,19 @@ def deliver(delivery: Path, venue: Path, *, again: bool, dry_run: bool, yes: boo
         if preview.warnings:
             dialogue.confirm("Record this delivery")
 
-    with exit_on_error():
-        data = read_list_file(delivery, csv_bytes_max=STOCK_CSV_BYTES_MAX, meaning="the delivery list")
-        recorded = import_delivery(venue, data, dialogue.note, review, again=again, dry_run=dry_run)
-        if recorded is None:
-            echo("This delivery is already recorded, so nothing changed. For a repeat delivery, add --again.")
-            return
-        if dry_run:
-            dialogue.end_dry_run()
-            return
-        echo(f"Recorded {describe_delivery(recorded)}")
-        if unknown := [bar for bar in recorded.bars if bar not in recorded.office.enrolled_bars]:
-            echo(f"Not enrolled yet: {', '.join(unknown)}. The stock is assigned when a bar of that name joins.")
-        if_unreached = "No device was reached, so the settlement service has not received the delivery yet"
-        try_publish(venue, **network, subject="deliveries", if_unreached=if_unreached)
+    data = read_list_file(delivery, csv_bytes_max=STOCK_CSV_BYTES_MAX, meaning="the delivery list")
+    recorded = import_delivery(venue, data, dialogue.note, review, again=again, dry_run=dry_run)
+    if recorded is None:
+        echo("This delivery is already recorded, so nothing changed. For a repeat delivery, add --again.")
+        return
+    if dry_run:
+        dialogue.end_dry_run()
+        return
+    echo(f"Recorded {describe_delivery(recorded)}")
+    if unknown := [bar for bar in recorded.bars if bar not in recorded.office.enrolled_bars]:
+        echo(f"Not enrolled yet: {', '.join(unknown)}. The stock is assigned when a bar of that name joins.")
+    if_unreached = "No device was reached, so the settlement service has not received the delivery yet"
+    try_publish(venue, **network, subject="deliveries", if_unreached=if_unreached)
 
 
 @stock.command()
@@ -73,8 +72,7 @@ def show(venue: Path) -> None:
 
     For the remaining stock, use 'tapmesh settlement stock'.
     """
-    with exit_on_error():
-        rows = delivered_rows(trio.run(load_office, venue))
+    rows = delivered_rows(trio.run(load_office, venue))
     if not rows:
         echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
         return

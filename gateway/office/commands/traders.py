@@ -22,7 +22,7 @@ from gateway.office.commands.publish import (
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json
 from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
-from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.output import echo_lines
 from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
@@ -76,18 +76,17 @@ def _at_office(
     work: Callable[[TraderOffice], Awaitable[list[str]]], venue: Path, source: Path | None, **network: Any
 ) -> None:
     """Fetch the newest entries, do the work, print its lines, and publish what it signed."""
-    with exit_on_error():
-        has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
-        is_reachable = bool(has_path) and fetch_entries(venue, **network).reached
-        with nullcontext() if source is None else open_holdings(source) as holdings:
-            lines, has_signed = trio.run(at_office, venue, work, holdings)
-        del holdings  # Publishing loads the office's views.
-        echo_lines(lines)
-        if not has_signed:
-            return
-        publication = sync_with_devices(venue, **network, quiet=True) if is_reachable else Publication(venue)
-        problem = "No device was reached, so the new records are not published, and only this office has them"
-        report_publication(venue, publication, problem)
+    has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
+    is_reachable = bool(has_path) and fetch_entries(venue, **network).reached
+    with nullcontext() if source is None else open_holdings(source) as holdings:
+        lines, has_signed = trio.run(at_office, venue, work, holdings)
+    del holdings  # Publishing loads the office's views.
+    echo_lines(lines)
+    if not has_signed:
+        return
+    publication = sync_with_devices(venue, **network, quiet=True) if is_reachable else Publication(venue)
+    problem = "No device was reached, so the new records are not published, and only this office has them"
+    report_publication(venue, publication, problem)
 
 
 def _select_nights(from_night: int | None, night: int | None) -> range | None:
@@ -229,7 +228,7 @@ def list_traders(source: Path | None, venue: Path | None, root_file: Path | None
     SOURCE is the directory of the ledger or of a device, or the archive of a night. The default is the office, with
     the sales that it had at its last sync.
     """
-    with exit_on_error(), _open_logs(source or venue or default_venue(), root_file) as sales:
+    with _open_logs(source or venue or default_venue(), root_file) as sales:
         with _open_logs(venue, None) if source and venue else nullcontext(sales) as office:
             if office.views.root != sales.views.root:
                 raise LocalError(f"{source} and {venue} belong to different events")
@@ -262,11 +261,10 @@ def verify(evidence: Path, documents: Sequence[Path], root_file: Path, *, as_jso
     """
     if evidence.suffix.lower() in {".html", ".csv"}:
         evidence, documents = evidence.with_suffix(".zip"), [evidence, *documents]
-    with exit_on_error():
-        root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-        verified = verify_evidence(evidence, root)
-        files = documents or [path for path in map(evidence.with_suffix, (".html", ".csv")) if path.exists()]
-        check_documents(verified, files)
+    root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
+    verified = verify_evidence(evidence, root)
+    files = documents or [path for path in map(evidence.with_suffix, (".html", ".csv")) if path.exists()]
+    check_documents(verified, files)
     if as_json:
         print_json(text.verification_fields(verified, list(map(str, files))))
     else:

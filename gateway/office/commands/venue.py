@@ -20,7 +20,7 @@ from gateway.office.commands.vouchers import vouchers
 from gateway.office.text.office_warnings import chip_limit_lines
 from gateway.office.text.settings import configuration_lines, optional_setting_lines
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.venue_settings import setting_options
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import encode_bootstrap_bundle
@@ -95,11 +95,8 @@ def init(
     Generates the venue's root key, the first manager device and the venue configuration. Back up DIRECTORY/authority
     and keep it secret: you need it to enrol and revoke devices, and anyone who has a copy can do the same.
     """
-    with exit_on_error():
-        root = trio.run(
-            partial(create_event, directory, name, currency, zones, typed, manager=manager, is_test=is_test)
-        )
-        config = read_config(directory)
+    root = trio.run(partial(create_event, directory, name, currency, zones, typed, manager=manager, is_test=is_test))
+    config = read_config(directory)
     echo(f"Created the event {name!r} in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
@@ -145,20 +142,19 @@ def enrol_command(
     """
     granted = frozenset(map(Role, roles))
     paths = (request, out, directory)
-    with exit_on_error():
-        match name, bulk["source"]:
-            case None, Path() as source if not granted and paths == (None, None, None) and zone is None:
-                page, hours = bulk["page"], bulk["hours"]
-                enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
-            case str(), None if granted and not any(bulk.values()):
-                sync_registry(venue)
-                _enrol_one(plain_name(name), granted, zone and plain_name(zone), venue, paths)
-                if (problem := roles_problem(granted)) is not None:
-                    echo(f"Note: {problem}.")
-            case _:
-                raise BadEnrolmentOptions(
-                    "pass either NAME and --role for one device, or --from for a list; no device was enrolled"
-                )
+    match name, bulk["source"]:
+        case None, Path() as source if not granted and paths == (None, None, None) and zone is None:
+            page, hours = bulk["page"], bulk["hours"]
+            enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
+        case str(), None if granted and not any(bulk.values()):
+            sync_registry(venue)
+            _enrol_one(plain_name(name), granted, zone and plain_name(zone), venue, paths)
+            if (problem := roles_problem(granted)) is not None:
+                echo(f"Note: {problem}.")
+        case _:
+            raise BadEnrolmentOptions(
+                "pass either NAME and --role for one device, or --from for a list; no device was enrolled"
+            )
 
 
 def _enrol_one(
@@ -213,11 +209,10 @@ def _enrol_locally(name: str, roles: frozenset[Role], zone: str | None, venue: P
 @out_option
 def answer(name: str, venue: Path, out: Path) -> None:
     """Recreate the lost enrolment response of the device NAME."""
-    with exit_on_error():
-        require_absent(out)
-        sync_registry(venue)
-        certificate, data = trio.run(repeat_response, venue, plain_name(name))
-        write_new_file(out, data, private=True)
+    require_absent(out)
+    sync_registry(venue)
+    certificate, data = trio.run(repeat_response, venue, plain_name(name))
+    write_new_file(out, data, private=True)
     echo(f"Wrote the enrolment response to {out}. It works only for {describe_device(certificate)}.")
 
 
@@ -229,10 +224,9 @@ def starter_command(venue: Path, out: Path) -> None:
 
     Import it on a device with 'tapmesh device load'.
     """
-    with exit_on_error():
-        require_absent(out)
-        batches = trio.run(build_bootstrap, venue)
-        write_new_file(out, encode_bootstrap_bundle(batches), private=True)
+    require_absent(out)
+    batches = trio.run(build_bootstrap, venue)
+    write_new_file(out, encode_bootstrap_bundle(batches), private=True)
     echo(f"Wrote the bootstrap bundle to {out}. It contains secret keys: give it only to this event's devices.")
 
 
@@ -271,9 +265,8 @@ def edit(venue: Path, **options: Any) -> None:
 
     Distribute the change with 'tapmesh venue publish', or by file with 'tapmesh venue starter'.
     """
-    with exit_on_error():
-        typed = {setting.key: options.pop(setting.key) for setting in settings_in()}
-        result = trio.run(change_settings, venue, SettingsChange(typed=typed, **options))
+    typed = {setting.key: options.pop(setting.key) for setting in settings_in()}
+    result = trio.run(change_settings, venue, SettingsChange(typed=typed, **options))
     echo_lines(configuration_lines(result.config))
     if result.notes:
         echo_lines(["", *result.notes])
@@ -285,10 +278,9 @@ def edit(venue: Path, **options: Any) -> None:
 @venue_option
 def show(venue: Path) -> None:
     """Show the venue configuration and all enrolled devices."""
-    with exit_on_error():
-        sync_registry(venue)
-        authority = open_authority(venue / AUTHORITY_DIRECTORY)
-        config = read_config(venue)
+    sync_registry(venue)
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    config = read_config(venue)
     warn_if_restored(venue)
     if authority.root.is_test:
         echo(TEST_EVENT)

@@ -8,7 +8,7 @@ import click
 import trio
 
 from mesh.commands.options import FILE, decimal_comma_option, venue_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.core.text import format_count
 from mesh.limits import VOUCHERS_MAX
 from mesh.office.lists import make_vouchers
@@ -34,13 +34,12 @@ def vouchers(count: int, worth: str, venue: Path, out: Path, decimal_comma: bool
     Example:
       tapmesh venue vouchers 200 10.00 --venue ./event --out vouchers.csv
     """
-    with exit_on_error():
-        require_absent(out)
-        issued = trio.run(make_vouchers, venue, count, worth)
-        face_value = issued.currency.format(issued.worth_minor)
-        amount = format_plain_amount(issued.worth_minor, issued.currency)
-        rows = [("number", "worth"), *((group_digits(number), amount) for number in issued.numbers)]
-        write_new_file(out, format_csv(rows, decimal_comma=decimal_comma).encode(), private=True)
+    require_absent(out)
+    issued = trio.run(make_vouchers, venue, count, worth)
+    face_value = issued.currency.format(issued.worth_minor)
+    amount = format_plain_amount(issued.worth_minor, issued.currency)
+    rows = [("number", "worth"), *((group_digits(number), amount) for number in issued.numbers)]
+    write_new_file(out, format_csv(rows, decimal_comma=decimal_comma).encode(), private=True)
     total = issued.currency.format(count * issued.worth_minor)
     echo(f"Wrote {format_count(count, 'voucher')} of {face_value} to {out}. Total value: {total}.")
     echo("Registers accept them at once: nothing needs to be published.")

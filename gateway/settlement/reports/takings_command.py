@@ -16,7 +16,7 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports import takings_report
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.report_source import ReportRequest, open_source, source_options
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
@@ -95,33 +95,30 @@ def show_takings(
       tapmesh settlement takings ./ledger --night 1 --csv friday.csv
       tapmesh settlement takings night-2.zip --root venue.pem
     """
-    with exit_on_error():
-        check_csv_outputs(to_csv, to_wristbands, to_products, decimal_comma=decimal_comma)
-        with _open_source(request) as source:
-            if source.config is None:
-                raise LocalError(
-                    "the currency is unknown because no venue configuration has arrived: connect a gateway"
-                )
-            freeze_loaded_objects()
-            scope, currency = find_scope(source.logs.views, request.night), source.config.currency
-            report, finality = source.takings(scope), find_finality(source.logs, scope.night)
-            if as_json:
-                context = {"currency": currency.code, "exponent": currency.exponent, **scope.fields()}
-                echo(json.dumps(context | takings_report.takings_fields(report, source.cashiers) | finality.fields()))
-            else:
-                echo_lines(_text_lines(report, source.config, source.cashiers, scope, finality))
-            encode = partial(encode_csv, decimal_comma=decimal_comma)
-            for file, rows in (
-                (to_products, takings_report.product_rows(report.products, currency)),
-                (to_csv, takings_report.takings_rows(report, currency, format_local_minute)),
-            ):
-                if file is not None:
-                    write_new_file(file, encode(finality.mark_rows(scope.mark_rows(rows))))
-            if to_wristbands is not None:
-                balances = takings_report.wristband_rows(*source.balances(), source.config)
-                write_new_file(to_wristbands, encode(find_finality(source.logs).mark_rows(balances)))
-                if request.night is not None:
-                    click.echo(f"Note: the balances in {to_wristbands} include all nights.", err=True)
+    check_csv_outputs(to_csv, to_wristbands, to_products, decimal_comma=decimal_comma)
+    with _open_source(request) as source:
+        if source.config is None:
+            raise LocalError("the currency is unknown because no venue configuration has arrived: connect a gateway")
+        freeze_loaded_objects()
+        scope, currency = find_scope(source.logs.views, request.night), source.config.currency
+        report, finality = source.takings(scope), find_finality(source.logs, scope.night)
+        if as_json:
+            context = {"currency": currency.code, "exponent": currency.exponent, **scope.fields()}
+            echo(json.dumps(context | takings_report.takings_fields(report, source.cashiers) | finality.fields()))
+        else:
+            echo_lines(_text_lines(report, source.config, source.cashiers, scope, finality))
+        encode = partial(encode_csv, decimal_comma=decimal_comma)
+        for file, rows in (
+            (to_products, takings_report.product_rows(report.products, currency)),
+            (to_csv, takings_report.takings_rows(report, currency, format_local_minute)),
+        ):
+            if file is not None:
+                write_new_file(file, encode(finality.mark_rows(scope.mark_rows(rows))))
+        if to_wristbands is not None:
+            balances = takings_report.wristband_rows(*source.balances(), source.config)
+            write_new_file(to_wristbands, encode(find_finality(source.logs).mark_rows(balances)))
+            if request.night is not None:
+                click.echo(f"Note: the balances in {to_wristbands} include all nights.", err=True)
 
 
 @contextmanager

@@ -9,12 +9,12 @@ from urllib.parse import parse_qsl, urlsplit
 from click.testing import CliRunner
 
 from gateway.fiscal import client, service
-from gateway.fiscal.cli import fiscal
 from gateway.fiscal.company import EXAMPLE
 from gateway.fiscal.outbox import open_outbox
 from gateway.fiscal_trial.initial_state import create_state
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.wire import TrialRequest
+from mesh.cli import main
 from mesh.core.kinds import Role
 from mesh.web.http import JSON, Response
 from tests.support.factory import Venue
@@ -65,7 +65,9 @@ class Account:
         return Response(response.status, JSON, json.dumps(response.body).encode(), headers=headers)
 
     def run(self, *words, fails=False):
-        result = CliRunner().invoke(fiscal, [*map(str, words), "--dir", str(self.machine)], catch_exceptions=False)
+        result = CliRunner().invoke(
+            main, ["fiscal", *map(str, words), "--dir", str(self.machine)], catch_exceptions=False
+        )
         assert bool(result.exit_code) == fails, result.output
         return result.output
 

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from gateway.cli import gateway
 from tests.support.processes.daemons import Daemon
 from tests.support.processes.programs import free_tcp_ports
+from tests.support.processes.subcommand import run_subcommand
 from tests.support.settlement.cluster import DEPLOY, HOST, poll
 
 CONFIGURATION = DEPLOY / "haproxy" / "haproxy.cfg"
@@ -26,7 +27,7 @@ def getaddrinfo(host, *arguments, **options):
 
 def gateway_with_names():
     socket.getaddrinfo = getaddrinfo
-    gateway()
+    run_subcommand(gateway)
 
 
 class LoadBalancer:

@@ -33,6 +33,8 @@ from importlib import import_module
 from importlib.metadata import entry_points
 from pathlib import Path
 
+from tests.support.processes.subcommand import run_subcommand
+
 _REQUEST_BYTES_MAX = 1 << 20
 _SUBCOMMAND_POSITIONS = {"mesh": 0, "mesh.cli": 0, "mesh.demo.shifted_clock": 1}
 """The modules that run `tapmesh`, and which of their arguments names the subcommand."""
@@ -84,7 +86,7 @@ def _load(command: str, arguments: list[str]) -> Callable[[], object]:
     for loaded in sorted(_DEFERRED_IMPORTS.keys() & sys.modules.keys()):
         _import_deferred(loaded)
     gc.freeze()  # Otherwise each child copies these objects' pages when it collects garbage.
-    return getattr(imported, function) if function else partial(_run_module, module)
+    return partial(run_subcommand, getattr(imported, function)) if function else partial(_run_module, module)
 
 
 def _run_module(module: str) -> None:

@@ -138,7 +138,8 @@ def _start(
     module, name = command.split(":")
     # A shell's background jobs inherit an ignored SIGINT.
     restore_sigint = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
-    code = f"{restore_sigint}; from {module} import {name}; {name}()"
+    imports = f"from {module} import {name}; from tests.support.processes.subcommand import run_subcommand"
+    code = f"{restore_sigint}; {imports}; run_subcommand({name})"
     environment = _environment(tree)
     stdin, stdout, stderr = streams
     return subprocess.Popen(

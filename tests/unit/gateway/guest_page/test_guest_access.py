@@ -8,9 +8,8 @@ from click.testing import CliRunner
 from gateway.guest_page import site
 from gateway.guest_page.attempts import FAILURES_IN_A_BURST, SECONDS_PER_FAILURE, AttemptLimit, identify_client
 from gateway.guest_page.claim_store import ClaimStore
-from gateway.guest_page.cli import guest_page
 from gateway.guest_page.settings import read_page_settings
-from gateway.office.commands.venue import venue
+from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.office.payouts.guest_page import office_token
 from mesh.payments.formats.access_code import access_link, printed_code_digest
@@ -115,7 +114,7 @@ def test_office_routes_need_the_token_and_valid_input(event, guest):
 
 def test_settings_file_is_private_and_has_no_secret_of_the_office(event):
     path = event.directory / "settings.json"
-    result = CliRunner().invoke(guest_page, ["settings", "--venue", str(event.office), "--out", str(path)])
+    result = CliRunner().invoke(main, ["guest-page", "settings", "--venue", str(event.office), "--out", str(path)])
     assert result.exit_code == 0, result.output
     assert path.stat().st_mode & 0o077 == 0
     assert read_page_settings(path).access_key == event.settings.access_key
@@ -127,7 +126,9 @@ def test_settings_file_is_private_and_has_no_secret_of_the_office(event):
     [("--time-zone=Berlin", "unknown time zone"), ("--legal-url=javascript:alert(1)", "must begin with https")],
 )
 def test_bad_settings_are_refused(office, tmp_path, option, message):
-    result = CliRunner().invoke(guest_page, ["settings", f"--venue={office[0]}", f"--out={tmp_path / 's'}", option])
+    result = CliRunner().invoke(
+        main, ["guest-page", "settings", f"--venue={office[0]}", f"--out={tmp_path / 's'}", option]
+    )
     assert result.exit_code and message in result.output and not (tmp_path / "s").exists()
 
 
@@ -147,7 +148,9 @@ def test_claims_of_another_event_are_left_alone(tmp_path):
 
 def test_address_is_normalised_and_can_be_removed(tmp_path):
     def edit(address):
-        return CliRunner().invoke(venue, ["edit", f"--venue={tmp_path / 'event'}", "--guest-page", address]).output
+        return (
+            CliRunner().invoke(main, ["venue", "edit", f"--venue={tmp_path / 'event'}", "--guest-page", address]).output
+        )
 
     create_office(tmp_path / "event")
     assert "Guest page: https://example.org/balance/" in edit("Example.org/balance")

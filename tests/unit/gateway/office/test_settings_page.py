@@ -4,7 +4,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.office.commands.venue import venue as venue_command
+from mesh.cli import main
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue, read_config
 from tests.support.office import running_office
@@ -14,10 +14,10 @@ from tests.support.office import running_office
 def test_refusals_name_controls_and_change_nothing(tmp_path):
     venue = tmp_path / "event"
     trio.run(create_venue, venue, "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))
-    CliRunner().invoke(venue_command, ["enrol", "Bar", "--role=reader", f"--venue={venue}", f"--device={tmp_path}/bar"])
+    CliRunner().invoke(main, ["venue", "enrol", "Bar", "--role=reader", f"--venue={venue}", f"--device={tmp_path}/bar"])
     with running_office(venue) as browser:
         page = browser.get("/settings")
-        CliRunner().invoke(venue_command, ["limits", "--next-period", f"--venue={venue}"])
+        CliRunner().invoke(main, ["venue", "limits", "--next-period", f"--venue={venue}"])
         before = read_config(venue)
         for form, fields, message in [
             ("period", {}, "Period 1 has begun"),

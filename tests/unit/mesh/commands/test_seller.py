@@ -4,7 +4,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.office.commands.venue import venue
+from mesh.cli import main
 from mesh.commands.list_import import ImportDialogue
 from mesh.office.seller import seller_changes, vat_number_warning
 from mesh.office.venue import edit_document
@@ -25,7 +25,7 @@ DETAILS = (
 @pytest.fixture
 def edit(tmp_path):
     def run(*arguments, exit_code=0):
-        result = CliRunner().invoke(venue, arguments)
+        result = CliRunner().invoke(main, ["venue", *arguments])
         assert result.exit_code == exit_code, result.output
         return " ".join(result.output.split())
 

@@ -4,7 +4,6 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.office.commands.venue import venue
 from mesh.cli import main
 from mesh.commands.device import REQUEST_FILE, device
 from mesh.core.kinds import Role
@@ -17,26 +16,26 @@ from mesh.payments.service.program import UnknownZone, choose_zone
 from mesh.payments.views.config.automerge_document import ConfigEdit
 
 
-def run(command, *words, exit_code=0):
-    result = CliRunner().invoke(command, words)
+def run(*words, exit_code=0):
+    result = CliRunner().invoke(main, words)
     assert result.exit_code == exit_code, result.output
     return " ".join(result.output.split())
 
 
 def enrol(name, *options, **expected):
-    return run(venue, "enrol", name, "--role=reader", "--venue=event", *options, **expected)
+    return run("venue", "enrol", name, "--role=reader", "--venue=event", *options, **expected)
 
 
 @pytest.fixture
 def event(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    run(venue, "init", "event", "--name=Riverside", "--zone=north", "--zone=Süd", "--per-tap-cap=50")
+    run("venue", "init", "event", "--name=Riverside", "--zone=north", "--zone=Süd", "--per-tap-cap=50")
     return tmp_path / "event"
 
 
 def list_devices(event, rows, **expected):
     event.with_name("list.csv").write_text(f"name,roles,zone\n{rows}\n", encoding="utf-8")
-    return run(venue, "enrol", "--from=list.csv", "--venue=event", **expected)
+    return run("venue", "enrol", "--from=list.csv", "--venue=event", **expected)
 
 
 def starting_zone(directory, setting=None):
@@ -107,24 +106,24 @@ def test_name_in_another_case_gets_the_listed_zone(event, tmp_path):
     list_devices(event, "KÄSEBAR,reader,Süd")
     enrol("Käsebar", "--device=bar")
     assert starting_zone(tmp_path / "bar") == "Süd"
-    assert 'zone "Süd" venue configuration' in run(main, "device", "settings", "--dir=bar")
+    assert 'zone "Süd" venue configuration' in run("device", "settings", "--dir=bar")
 
 
 def test_devices_stay_in_the_first_zone_when_a_second_is_added(event, tmp_path):
-    run(venue, "edit", "--remove-zone=north", "--venue=event")
+    run("venue", "edit", "--remove-zone=north", "--venue=event")
     enrol("Bar", "--device=bar")
     enrol("Terrace", "--device=terrace")
     list_devices(event, "Late,reader,")
-    assert "stay in Süd" in run(venue, "edit", "--add-zone=east", "--venue=event")
+    assert "stay in Süd" in run("venue", "edit", "--add-zone=east", "--venue=event")
     enrol("Late", "--device=late")
     list_devices(event, "Bar,reader,\nTerrace,reader,east")
-    run(venue, "starter", "--out=update", "--venue=event")
+    run("venue", "starter", "--out=update", "--venue=event")
     for name in ("bar", "terrace"):
         run(device, "load", "update", f"--dir={name}")
     assert [starting_zone(tmp_path / name) for name in ("bar", "terrace", "late")] == ["Süd", "east", "Süd"]
-    assert "in a removed one, such as Terrace." in run(venue, "edit", "--remove-zone=east", "--venue=event")
+    assert "in a removed one, such as Terrace." in run("venue", "edit", "--remove-zone=east", "--venue=event")
 
 
 def test_zone_that_differs_only_in_case_is_added_with_a_warning(event):
-    assert "North and north differ only in case" in run(venue, "edit", "--add-zone=North", "--venue=event")
-    assert "differ only in case" not in run(venue, "edit", "--add-zone=east", "--venue=event")
+    assert "North and north differ only in case" in run("venue", "edit", "--add-zone=North", "--venue=event")
+    assert "differ only in case" not in run("venue", "edit", "--add-zone=east", "--venue=event")

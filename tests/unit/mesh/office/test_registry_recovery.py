@@ -7,7 +7,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.office.commands.venue import venue as venue_command
+from mesh.cli import main
 from mesh.core.codec import decode_array
 from mesh.core.kinds import Lane, Role
 from mesh.limits import FRAME_BYTES_MAX
@@ -188,10 +188,10 @@ def test_restored_office_commands_explain_how_to_recover(tmp_path):
     trio.run(make_event, event.lost)
     event.back_up()
     options = ("--role", Role.READER.value, "--venue", str(event.office), "--device", str(tmp_path / "bar-a"))
-    refused = CliRunner().invoke(venue_command, ["enrol", "Bar A", *options])
+    refused = CliRunner().invoke(main, ["venue", "enrol", "Bar A", *options])
     assert refused.exit_code == 2
     assert "are unknown here" in " ".join(refused.stderr.split())
     for shown in ("show", "codes"):
-        assert "may be missing" in CliRunner().invoke(venue_command, [shown, "--venue", str(event.office)]).stdout
-    assert CliRunner().invoke(venue_command, ["moved", "--venue", str(event.office)]).exit_code == 0
-    assert CliRunner().invoke(venue_command, ["enrol", "Bar A", *options]).exit_code == 0
+        assert "may be missing" in CliRunner().invoke(main, ["venue", shown, "--venue", str(event.office)]).stdout
+    assert CliRunner().invoke(main, ["venue", "moved", "--venue", str(event.office)]).exit_code == 0
+    assert CliRunner().invoke(main, ["venue", "enrol", "Bar A", *options]).exit_code == 0

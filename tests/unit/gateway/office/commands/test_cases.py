@@ -8,13 +8,12 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from gateway.office.commands.cases import cases
-from gateway.office.commands.venue import venue as venue_command
 from gateway.settlement.accounting.ingest import LedgerIngest
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.audit import audit
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
+from mesh.cli import main
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.rules import RULES_CORROBORATION
@@ -36,7 +35,7 @@ def scene():
 
 
 def run(*arguments, exit_code=0):
-    result = CliRunner().invoke(cases, [str(argument) for argument in arguments], catch_exceptions=False)
+    result = CliRunner().invoke(main, ["cases", *map(str, arguments)], catch_exceptions=False)
     assert result.exit_code == exit_code, result.output
     return result.stdout if exit_code == 0 else unwrap(result.stderr)
 
@@ -214,7 +213,7 @@ def test_missing_top_up_is_credited_once_and_only_for_a_former_till(scene, tmp_p
         return run("credit-top-up", number, amount, "--till", till, *arguments, "--venue", office, *OFFLINE, **options)
 
     assert "still in service" in credit("20", exit_code=2) and "no till" in credit("20", till="Bar A", exit_code=2)
-    assert CliRunner().invoke(venue_command, ["retire", "Till", "--venue", str(office)]).exit_code == 0
+    assert CliRunner().invoke(main, ["venue", "retire", "Till", "--venue", str(office)]).exit_code == 0
     assert "at most EUR 500.00" in credit("500.01", exit_code=2)
     assert "Balance: EUR 30.00" in credit("20,00")
     again = json.loads(credit("20", "--json"))

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from rich.console import Console
 
 from gateway.office.commands.plan import plan
+from mesh.cli import main
 from mesh.office.planning.analysis import analyse_plan, warnings
 from mesh.office.planning.draft import PlanDraft, parse_courier, parse_outage
 from mesh.office.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, OutagePattern
@@ -24,7 +25,7 @@ FEW = ("--samples", "40")
 
 
 def run(*arguments):
-    return CliRunner().invoke(plan, arguments, env={"COLUMNS": "80"})
+    return CliRunner().invoke(main, ["plan", *arguments], env={"COLUMNS": "80"})
 
 
 def figures(*arguments):
