@@ -79,8 +79,6 @@ class SenderCounters:
 
     sent: int = 0
     stored: int = 0
-    known: int = 0
-    quarantined: int = 0
     published: int = 0
 
 
@@ -308,8 +306,6 @@ class Sender:
         progress = self._forwarder.answered(upload.sent, response.outcomes, self.now())
         self.counters.sent += progress.sent
         self.counters.stored += progress.stored
-        self.counters.known += progress.known
-        self.counters.quarantined += progress.set_aside
         for log_id, message in progress.refused:
             self.notify(LogRefused(log_id, message))
         if not all(self._is_telemetry(sent.target) for sent in upload.sent):

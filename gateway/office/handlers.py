@@ -103,9 +103,6 @@ class Submission:
             raise LocalError(f"the file has {len(data):,} bytes, but the limit is {bytes_max:,}. Nothing was changed")
         return data
 
-    def step(self, label: str) -> None:
-        self.status.label, self.status.total = label, 0
-
     def progress(self, done: int, total: int) -> None:
         self.status.update(done, total)
 

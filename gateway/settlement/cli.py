@@ -7,12 +7,11 @@ import signal
 from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 import click
 import trio
 
-from gateway.settlement.api.app import ServiceEvents, run_settlement
+from gateway.settlement.api.app import ServiceEvents, ServiceOptions, run_settlement
 from gateway.settlement.api.service import UploadSummary
 from gateway.settlement.api.shop import shop_listener
 from gateway.settlement.audit import audit
@@ -27,7 +26,7 @@ from gateway.settlement.reports.summary import closing_summary, summary_fields
 from gateway.settlement.reports.summary_text import summary_lines
 from gateway.settlement.reports.takings_command import show_takings
 from gateway.settlement.storage.store import LedgerStore
-from mesh.commands.options import check_csv_outputs, decimal_comma_option
+from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.running import run_interruptible
 from mesh.errors import LocalError, StorageError
@@ -54,7 +53,6 @@ _DIRECTORY = click.option(
     required=True,
     help="Directory of a device enrolled with --role settlement.",
 )
-_NEW_FILE: Final = click.Path(path_type=Path, dir_okay=False)
 _JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
 
 
@@ -125,16 +123,13 @@ def run(
 
     async def main() -> None:
         events = ServiceEvents(note, on_upload, on_active, on_standby)
-        shop = shop_listener(shop_port, directory, output)
+        options = ServiceOptions(after_restore, shop_listener(shop_port, directory, output), mdns, interface)
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with (
                 open_monitor(metrics, "settlement", directory, output) as monitor,
                 trio.open_nursery() as nursery,
             ):
-                start = partial(
-                    run_settlement, new_epoch=after_restore, shop=shop, monitor=monitor, mdns=mdns, interface=interface
-                )
-                nursery.start_soon(start, directory, listen.host, listen.port, events)
+                nursery.start_soon(run_settlement, directory, listen.host, listen.port, events, options, monitor)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
@@ -171,8 +166,8 @@ settlement.add_command(show_takings)
 @settlement.command("stock")
 @_DIRECTORY
 @_JSON
-@click.option("--csv", "to_csv", type=_NEW_FILE, help="Export stock by bar and product to this CSV file.")
-@click.option("--sales", "to_sales", type=_NEW_FILE, help="Export each sale and online order to this CSV file.")
+@click.option("--csv", "to_csv", type=FILE, help="Export stock by bar and product to this CSV file.")
+@click.option("--sales", "to_sales", type=FILE, help="Export each sale and online order to this CSV file.")
 @decimal_comma_option
 def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Path | None, decimal_comma: bool) -> None:
     """Show the remaining and oversold stock at each bar. Works while the service runs.

@@ -47,6 +47,7 @@ decimal_comma_option = click.option(
     is_flag=True,
     help="Write CSV with semicolons and decimal commas, for German and French spreadsheets.",
 )
+json_option = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 interface_option = click.option("--interface", help="Use only the network interface with this IPv4 address.")
 signer_option = click.option(
     "--signer",

@@ -20,7 +20,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.errors import LocalError
 from mesh.office.chip_keys import derive_secrets, distribute_chip_keys, key_recipients
 from mesh.office.manager import open_manager
-from mesh.office.state import NoDocument
+from mesh.office.state import OfficeState
 from mesh.office.venue import OlderDevices, append_edit
 from mesh.payments.entries import wristband_record
 from mesh.payments.entries.rules import RULES_CHIP_KEYS
@@ -238,6 +238,4 @@ async def _set(manager: Device, **fields: Any) -> bool:
 async def _open_office(venue: Path) -> AsyncIterator[tuple[Device, Authority, VenueConfig]]:
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_manager(venue) as manager:
-        if (config := manager.venue.document()) is None:
-            raise NoDocument(f"{venue} has no readable venue configuration: {manager.venue.problem()}")
-        yield manager, authority, config
+        yield manager, authority, OfficeState.of(venue, manager).config

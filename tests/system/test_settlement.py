@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from gateway.settlement.api.app import ServiceEvents, run_settlement
+from gateway.settlement.api.app import ServiceEvents, ServiceOptions, run_settlement
 from gateway.settlement.reports import report_process
 from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.settlement import (
@@ -29,6 +29,7 @@ from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.acknowledgement import decode_acknowledgement, verify_acknowledgement
 from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.net.tls import HandshakeRefused, client_context, server_context
 from mesh.web.http import Response
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
@@ -122,7 +123,8 @@ async def test_no_upload_waits_for_a_report(world, home, monkeypatch):
     monkeypatch.setattr(report_process, "run_module", run_after_the_upload)
     activated, ports = trio.open_memory_channel(1)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_settlement, home, "127.0.0.1", 0, ServiceEvents(on_active=activated.send_nowait))
+        events = ServiceEvents(on_active=activated.send_nowait)
+        nursery.start_soon(run_settlement, home, "127.0.0.1", 0, events, ServiceOptions(), Monitor())
         address = f"https://127.0.0.1:{await ports.receive()}"
         nursery.start_soon(upload, address)
         async with connected(world, "gateway", address) as client:

@@ -9,11 +9,11 @@ from typing import Any, Final
 
 import click
 
-from gateway.office.commands.claims import json_option, page_options
+from gateway.office.commands.claims import page_options
 from gateway.office.commands.publish import decide_and_publish, network_options
 from gateway.office.text.adjustments import manual_adjustments, plan_document, plan_lines, signed_text
 from mesh.commands.inspection import print_json
-from mesh.commands.options import venue_option
+from mesh.commands.options import json_option, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.office.adjustments.expiry import expire_balances, plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment

@@ -17,7 +17,7 @@ from gateway.office.commands.publish import (
     sync_with_devices,
 )
 from mesh.commands.inspection import print_json
-from mesh.commands.options import venue_option
+from mesh.commands.options import json_option, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.errors import LocalError
 from mesh.office.approvals import OpenApproval, list_approvals, release_approvals
@@ -27,14 +27,13 @@ from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json
 
-_JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 _NOT_REACHED: Final = "No device was reached, so some approvals may be missing."
 
 
 @click.command("approvals")
 @venue_option
 @network_options
-@_JSON
+@json_option
 def approvals_command(venue: Path, *, as_json: bool, **network: Any) -> None:
     """List the approvals that reserve money for unfinished orders.
 
@@ -61,7 +60,7 @@ def approvals_command(venue: Path, *, as_json: bool, **network: Any) -> None:
 @click.option("--device", metavar="NAME", help="Release the approvals of this reader, by its name or fingerprint.")
 @venue_option
 @network_options
-@_JSON
+@json_option
 def release_command(number: str | None, device: str | None, venue: Path, *, as_json: bool, **network: Any) -> None:
     """Release money that is reserved on a wristband for unfinished orders.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -33,7 +33,7 @@ from gateway.office.text.cases_json import (
 from gateway.office.text.charges import charge_fields, charge_lines
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json, resolve_device_directory
-from mesh.commands.options import DIRECTORY, FILE, venue_option
+from mesh.commands.options import DIRECTORY, FILE, json_option, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError, PeerError
@@ -51,7 +51,6 @@ from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
 
 _ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "write-off": CaseAction.WRITE_OFF}
-_JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 
 
 def _directory_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -91,6 +90,13 @@ def _fetch_if_possible(venue: Path, **network: Any) -> None:
         click.echo(f"{problem}, so this may be out of date.", err=True)
 
 
+def _print(document: Fields, to_lines: Callable[[Fields], Iterable[str]], *, as_json: bool) -> None:
+    if as_json:
+        print_json(document)
+    else:
+        echo_lines(to_lines(document))
+
+
 @click.group()
 def cases() -> None:
     """Find a wristband; inspect and resolve double spends.
@@ -104,7 +110,7 @@ def cases() -> None:
 @_source_options
 @click.option("--open", "only_open", is_flag=True, help="Leave out resolved cases.")
 @network_options
-@_JSON
+@json_option
 def list_cases(*, only_open: bool, as_json: bool, **location: Any) -> None:
     """List the known double spends, open ones first.
 
@@ -114,17 +120,14 @@ def list_cases(*, only_open: bool, as_json: bool, **location: Any) -> None:
     with open_cases(_source_directory(**location)) as source:
         found = [case for case in find_cases(source) if case.resolution is None or not only_open]
         document = cases_document(source, found)
-    if as_json:
-        print_json(document)
-    else:
-        echo_lines(cases_text.list_lines(document, only_open=only_open))
+    _print(document, partial(cases_text.list_lines, only_open=only_open), as_json=as_json)
 
 
 @cases.command()
 @click.argument("name", metavar="CASE")
 @_source_options
 @network_options
-@_JSON
+@json_option
 def show(name: str, *, as_json: bool, **location: Any) -> None:
     """Show a case's branches side by side, with bars, times and the amount at risk.
 
@@ -132,25 +135,19 @@ def show(name: str, *, as_json: bool, **location: Any) -> None:
     """
     with open_cases(_source_directory(**location)) as source:
         document = show_document(source, name)
-    if as_json:
-        print_json(document)
-    else:
-        echo_lines(cases_text.show_lines(document))
+    _print(document, cases_text.show_lines, as_json=as_json)
 
 
 @cases.command()
 @click.argument("number", metavar="WRISTBAND")
 @_source_options
 @network_options
-@_JSON
+@json_option
 def history(number: str, *, as_json: bool, **location: Any) -> None:
     """Show a wristband's balance and all its taps, with the tap ids for 'cases resolve --from'."""
     with open_cases(_source_directory(**location)) as source:
         document = history_document(source, select_wristband(source, number))
-    if as_json:
-        print_json(document)
-    else:
-        echo_lines(cases_text.history_lines(document))
+    _print(document, cases_text.history_lines, as_json=as_json)
 
 
 @cases.command()
@@ -169,7 +166,7 @@ def history(number: str, *, as_json: bool, **location: Any) -> None:
 @click.option("--limit", type=click.IntRange(min=1), default=MATCHES_SHOWN, show_default=True, help="Maximum results.")
 @_directory_options
 @network_options
-@_JSON
+@json_option
 def find(
     number: str | None,
     till: str | None,
@@ -195,17 +192,14 @@ def find(
     query = TopUpQuery(till, at=None if at is None else parse_moment(at, "--at"), within_minutes=within)
     directory = _source_directory(None, **location)
     document = find_by_top_up(directory, query, amount, limit) if number is None else find_by_number(directory, number)
-    if as_json:
-        print_json(document)
-    else:
-        echo_lines(cases_text.search_lines(document))
+    _print(document, cases_text.search_lines, as_json=as_json)
 
 
 @cases.command()
 @click.argument("name", metavar="CASE")
 @_source_options
 @click.option("--out", type=FILE, help="Output file; must not exist yet [default: case-ID.cbor].")
-@_JSON
+@json_option
 def export(
     name: str, place: Path | None, directory: Path | None, venue: Path | None, out: Path | None, *, as_json: bool
 ) -> None:
@@ -225,7 +219,7 @@ def export(
 @cases.command()
 @click.argument("file", type=FILE)
 @click.option("--root", "root_file", type=FILE, required=True, help="The venue's root certificate, venue.pem.")
-@_JSON
+@json_option
 def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
     """Verify an exported proof, using nothing but the venue's certificate.
 
@@ -239,10 +233,7 @@ def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
         if as_json:
             print_json({"valid": False, "reason": str(error)})
         raise InvalidProof(f"{file} does not prove a double spend: {error}") from error
-    if as_json:
-        print_json({"valid": True, **fields})
-    else:
-        echo_lines(cases_text.proof_lines(fields))
+    _print({"valid": True, **fields}, cases_text.proof_lines, as_json=as_json)
 
 
 @cases.command()
@@ -254,7 +245,7 @@ def verify(file: Path, root_file: Path, *, as_json: bool) -> None:
 @click.option("--to", "last", metavar="TAP", help="The last disputed tap, if the guest got the wristband back.")
 @click.option("--amount", help="The total to charge; 0 withdraws a charge [default: as 'cases show' suggests].")
 @network_options
-@_JSON
+@json_option
 def resolve(
     name: str,
     action: str,
@@ -302,13 +293,12 @@ def resolve(
         return
     if amount is not None:
         raise LocalError("--amount is only for charge. Nothing was changed")
-    sync = partial(sync_with_devices, venue, **network, quiet=True)
     publication = fetch_entries(venue, **network)
     recorded = trio.run(partial(record_decision, venue, name, _ACTIONS[action], keep, first, last))
     if not as_json:
         echo_lines(cases_text.decision_lines(recorded, is_informed=bool(publication.reached)))
     if publication.reached and recorded.draft.is_new:
-        publication = sync()
+        publication = sync_with_devices(venue, **network, quiet=True)
     _report(venue, publication, recorded_fields(recorded, publication.reached) if as_json else None)
 
 
@@ -334,7 +324,7 @@ def _charge(venue: Path, name: str, amount: str | None, *, as_json: bool) -> boo
 )
 @venue_option
 @network_options
-@_JSON
+@json_option
 def credit_top_up(
     number: str,
     amount: str,
@@ -354,13 +344,12 @@ def credit_top_up(
     Example:
       tapmesh cases credit-top-up 3f9a-77c2 50.00 --till Entrance --venue ./event
     """
-    sync = partial(sync_with_devices, venue, **network, quiet=True)
     publication = fetch_entries(venue, **network)
     recorded = trio.run(partial(record_top_up_credit, venue, number, amount, till, count))
     if not as_json:
         echo_lines(cases_text.top_up_credit_lines(recorded, is_informed=bool(publication.reached)))
     if publication.reached and recorded.is_new:
-        publication = sync()
+        publication = sync_with_devices(venue, **network, quiet=True)
     _report(venue, publication, top_up_credit_fields(recorded, publication.reached) if as_json else None)
 
 

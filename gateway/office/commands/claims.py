@@ -12,7 +12,7 @@ import click
 from gateway.office.text import claims as reports
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
-from mesh.commands.options import FILE, decimal_comma_option, out_option, venue_option
+from mesh.commands.options import FILE, decimal_comma_option, json_option, out_option, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
@@ -23,7 +23,6 @@ from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.shell.system.files import require_creatable, write_new_file
 
-json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 page_option: Final = click.option("--page", metavar="URL", help="Address of the guest page [default: as configured].")
 _NO_PAGE: Final = click.option("--no-page", is_flag=True, help="Do not contact the guest page.")
 

@@ -10,22 +10,20 @@ from typing import Any
 import click
 from rich.console import Console
 
-from gateway.office.commands.plan import split_assignment, with_readers
+from gateway.office.commands.plan import load_draft, require_zones
 from mesh.commands.options import FILE
 from mesh.commands.output import echo
-from mesh.limits import PLAN_BYTES_MAX
 from mesh.office.exposure import WRISTBANDS_MAX, estimate_exposure
 from mesh.office.planning.draft import CloneAssumptions, PlanDraft
 from mesh.office.planning.exposure_plot import save_plot
 from mesh.office.planning.exposure_report import as_json, show
 from mesh.office.planning.key_protection import explain_keys, keys_json
-from mesh.office.planning.plan import BadPlan, parse_length
-from mesh.office.planning.plan_file import EXAMPLE, read_plan
+from mesh.office.planning.plan import parse_length
+from mesh.office.planning.plan_file import EXAMPLE
 from mesh.office.planning.plot import require_plot_file
 from mesh.office.tickets.exposure import TicketExposure, read_ticket_exposure
 from mesh.office.venue import read_config
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.shell.system.files import read_file
 
 
 @click.command()
@@ -65,7 +63,7 @@ def exposure(
     if example:
         click.echo(EXAMPLE, nl=False)
         return
-    draft = _load_draft(plan_file, options)
+    draft = _build_draft(plan_file, options)
     config = None if venue is None else read_config(venue)
     tickets = TicketExposure(0, 0, 0) if venue is None else read_ticket_exposure(venue)
     if plot is not None:
@@ -75,28 +73,17 @@ def exposure(
         save_plot(clones, currency, plot)
     keys = KeySettings.of(config)
     if in_json:
-        echo(
-            json.dumps(
-                as_json(clones, stolen, currency) | {"keys": keys_json(keys), "tickets": tickets.fields()}, indent=2
-            )
-        )
+        document = as_json(clones, stolen, currency) | {"keys": keys_json(keys), "tickets": tickets.fields()}
+        echo(json.dumps(document, indent=2))
         return
     show(clones, stolen, currency, Console(highlight=False), [*tickets.explain(currency), *explain_keys(keys)])
     if plot is not None:
         echo(f"Plot written to {plot}.")
 
 
-def _load_draft(path: Path | None, options: dict[str, Any]) -> PlanDraft:
-    draft = PlanDraft()
-    if path is not None:
-        draft = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan")).draft
-    for text in options["zones"]:
-        draft = with_readers(draft, *split_assignment("--zone", text, "main=12"))
-    if not draft.zones:
-        raise BadPlan(
-            "No zones were given: pass a plan file, or list the zones as in --zone main=12 --zone forest=4. "
-            "'tapmesh exposure --example > venue-plan.toml' writes a template"
-        )
+def _build_draft(path: Path | None, options: dict[str, Any]) -> PlanDraft:
+    _, draft = load_draft(path, options["zones"])
+    require_zones(draft, "exposure")
     amounts = {key: options[key] for key in ("balance", "per_tap_cap") if options[key] is not None}
     clones = draft.copies
     noticed_s = clones.noticed_s if options["noticed"] is None else parse_length(options["noticed"])

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from gateway.office.commands import claims as cli_claims
-from gateway.office.commands.claims import json_option, page_options
+from gateway.office.commands.claims import page_options
 from gateway.office.commands.printed_codes import codes
 from gateway.office.commands.publish import (
     Publication,
@@ -25,7 +25,7 @@ from gateway.office.text import payouts as reports
 from gateway.office.text.claims import fetched_text
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
-from mesh.commands.options import FILE, decimal_comma_option, venue_option
+from mesh.commands.options import FILE, decimal_comma_option, json_option, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count

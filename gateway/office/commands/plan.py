@@ -95,27 +95,38 @@ def plan(plan_file: Path | None, plot: Path | None, *, example: bool, in_json: b
 
 def _load_plan(path: Path | None, options: dict[str, Any]) -> tuple[PlanDraft, VenuePlan]:
     """Read the plan file, if any, apply the options and validate the result."""
-    plan_file: PlanFile | None = None
-    if path is not None:
-        plan_file = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan"))
-    draft = _apply_options(PlanDraft() if plan_file is None else plan_file.draft, options)
-    if not draft.zones:
-        raise BadPlan(
-            "No zones were given: pass a plan file, or list the zones as in --zone main=12 --zone "
-            "forest=4. 'tapmesh plan --example > venue-plan.toml' writes a template"
-        )
+    plan_file, draft = load_draft(path, options["zones"])
+    draft = _apply_options(draft, options)
+    require_zones(draft, "plan")
     try:
         return draft, draft.plan()
     except BadPlan as error:
         raise (error if plan_file is None else plan_file.locate_error(error)) from error
 
 
+def load_draft(path: Path | None, zones: Iterable[str]) -> tuple[PlanFile | None, PlanDraft]:
+    """Return the plan file, if any, and its draft with the `--zone` options applied."""
+    plan_file, draft = None, PlanDraft()
+    if path is not None:
+        plan_file = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan"))
+        draft = plan_file.draft
+    for text in zones:
+        draft = _with_readers(draft, *_split_assignment("--zone", text, "main=12"))
+    return plan_file, draft
+
+
+def require_zones(draft: PlanDraft, command: str) -> None:
+    if not draft.zones:
+        raise BadPlan(
+            "No zones were given: pass a plan file, or list the zones as in --zone main=12 --zone forest=4. "
+            f"'tapmesh {command} --example > venue-plan.toml' writes a template"
+        )
+
+
 def _apply_options(draft: PlanDraft, options: dict[str, Any]) -> PlanDraft:
-    for text in options["zones"]:
-        draft = with_readers(draft, *split_assignment("--zone", text, "main=12"))
     for key, example in (("outage", "main=6m/40m"), ("blackout", "main=2m/4h")):
         for text in options[f"{key}s"]:
-            name, value = split_assignment(f"--{key}", text, example)
+            name, value = _split_assignment(f"--{key}", text, example)
             times = None if value == NOTHING else _parse_option(f"--{key}", parse_outage, value)
             draft = _parse_option(f"--{key}", with_zone, draft, name, {key: times})
     if options["gateways"]:
@@ -140,7 +151,7 @@ def _apply_options(draft: PlanDraft, options: dict[str, Any]) -> PlanDraft:
     return replace(draft, amounts={**draft.amounts, **amounts}, thief=thief, **others)
 
 
-def with_readers(draft: PlanDraft, name: str, text: str) -> PlanDraft:
+def _with_readers(draft: PlanDraft, name: str, text: str) -> PlanDraft:
     """Return the draft with a zone's reader count set from `text`, adding the zone if it is new."""
     if not text.isascii() or not text.isdigit():
         raise BadPlan(f"--zone: {text!r} is not a number of readers: write --zone {name}=12")
@@ -150,7 +161,7 @@ def with_readers(draft: PlanDraft, name: str, text: str) -> PlanDraft:
     return with_zone(draft, name, {"readers": readers})
 
 
-def split_assignment(option: str, text: str, example: str) -> tuple[str, str]:
+def _split_assignment(option: str, text: str, example: str) -> tuple[str, str]:
     """Split `NAME=VALUE`, or raise :class:`BadPlan`."""
     name, equals, value = text.partition("=")
     if not name.strip() or not equals or not value.strip():

@@ -183,11 +183,9 @@ def sync_with_devices(
     return publication
 
 
-def publish_to_devices(
-    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, ledger: str | None = None
-) -> None:
+def publish_to_devices(venue: Path, **network: Any) -> None:
     """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
-    publication = sync_with_devices(venue, peers, interface, mdns=mdns, ledger=ledger)
+    publication = sync_with_devices(venue, **network)
     if publication.reached:
         echo(publication.summary)
         print_registry_update(publication.recovery)
@@ -201,16 +199,7 @@ def publish_to_devices(
         )
 
 
-def try_publish(
-    venue: Path,
-    peers: tuple[Endpoint, ...],
-    interface: str | None,
-    *,
-    mdns: bool,
-    subject: str,
-    if_unreached: str,
-    ledger: str | None = None,
-) -> None:
+def try_publish(venue: Path, *, subject: str, if_unreached: str, **network: Any) -> None:
     """Publish a change that is already recorded. If no device is reachable, print advice instead of failing.
 
     `subject` is a noun for the change, and `if_unreached` is the first sentence of that advice.
@@ -219,18 +208,16 @@ def try_publish(
         report_unpublished(venue, subject=subject)
         return
     try:
-        publish_to_devices(venue, peers, interface, mdns=mdns, ledger=ledger)
+        publish_to_devices(venue, **network)
     except NoDeviceReached:
         report_unpublished(venue, if_unreached)
 
 
-def fetch_entries(
-    venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool, ledger: str | None = None
-) -> Publication:
+def fetch_entries(venue: Path, **network: Any) -> Publication:
     """Sync before a command that depends on the devices' entries. Prints only to standard error."""
     open_authority(venue / AUTHORITY_DIRECTORY)
     click.echo("Fetching updates from the devices.", err=True)
-    publication = sync_with_devices(venue, peers, interface, mdns=mdns, ledger=ledger, quiet=True)
+    publication = sync_with_devices(venue, **network, quiet=True)
     print_registry_update(publication.recovery)
     if publication.ledger_warning and not publication.reached:
         click.echo(publication.ledger_warning, err=True)

@@ -9,13 +9,12 @@ from typing import Any
 import click
 
 from gateway.office.commands.adjust import sign_plan, signing_options
-from gateway.office.commands.claims import json_option
 from gateway.office.commands.publish import decide_and_publish
 from gateway.office.text import tickets as text
 from gateway.office.text.adjustments import table_lines
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import NotConfirmed, read_list_file
-from mesh.commands.options import FILE, venue_option
+from mesh.commands.options import FILE, json_option, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.limits import TICKET_FILE_BYTES_MAX
 from mesh.office.tickets.books import TicketBooks, load_books

@@ -21,7 +21,7 @@ from gateway.office.commands.publish import (
 )
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json
-from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, venue_option
+from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, json_option, venue_option
 from mesh.commands.output import echo_lines
 from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
@@ -40,7 +40,6 @@ from mesh.shell.identity.keys import read_certificate
 from mesh.translations import LANGUAGES, load_catalogue
 
 _Command = Callable[..., None]
-_JSON: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 _NIGHT: Final = click.IntRange(1, NIGHTS_MAX)
 
 
@@ -183,7 +182,7 @@ def cancel_payment(identifier: str, **options: Any) -> None:
 @click.option("--night", type=NightType(), help="Only this night, or the corrections [default: the whole event].")
 @click.option("--texts", default="en", show_default=True, help="Language of the page: en, de, fr, or a .po file.")
 @decimal_comma_option
-@_JSON
+@json_option
 @_office_options
 def statement(
     names: Sequence[str],
@@ -221,7 +220,7 @@ def statement(
 @click.argument("source", type=click.Path(path_type=Path), required=False)
 @click.option("--venue", type=EXISTING_DIRECTORY, help="Event directory: include the office's unpublished records.")
 @click.option("--root", "root_file", type=FILE, help="Verify an archive against the venue's certificate.")
-@_JSON
+@json_option
 def list_traders(source: Path | None, venue: Path | None, root_file: Path | None, *, as_json: bool) -> None:
     """Show what is still due to each trader, with its bars, payments and statements.
 
@@ -252,7 +251,7 @@ def _open_logs(path: Path, root_file: Path | None) -> AbstractContextManager[Hol
 @click.argument("evidence", type=FILE)
 @click.argument("documents", metavar="[DOCUMENT]...", type=FILE, nargs=-1)
 @click.option("--root", "root_file", type=FILE, required=True, help="The venue's certificate ('tapmesh venue root').")
-@_JSON
+@json_option
 def verify(evidence: Path, documents: Sequence[Path], root_file: Path, *, as_json: bool) -> None:
     """Recompute a statement from its evidence file, without the organiser.
 

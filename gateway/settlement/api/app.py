@@ -60,30 +60,20 @@ class ServiceOptions:
     interface: str | None = None
 
 
-async def run_settlement(  # noqa: PLR0913  (one for each option of the command)
-    directory: Path,
-    host: str,
-    port: int,
-    events: ServiceEvents,
-    *,
-    new_epoch: bool = False,
-    shop: ShopListener | None = None,
-    monitor: Monitor | None = None,
-    mdns: bool = False,
-    interface: str | None = None,
+async def run_settlement(
+    directory: Path, host: str, port: int, events: ServiceEvents, options: ServiceOptions, monitor: Monitor
 ) -> None:
-    """Serve until cancelled. `shop` enables the online shop API."""
+    """Lock the directory, and serve until cancelled."""
     identity = load_identity(directory)
     require_settlement(identity)
     store = locate_ledger(directory, identity.root)
-    monitor = monitor or Monitor()
     metrics = SettlementMetrics(monitor, events.state, identity.certificate, store.kind)
     store.add_collectors(monitor)
-    options = ServiceOptions(new_epoch, shop, mdns, interface)
     with lock_directory(directory):
         async with trio.open_nursery() as nursery:
             await nursery.start(serve_status, events.state, identity, events.report)
-            await serve_ledger(identity, store, await listen(host, port, interface=interface), events, metrics, options)
+            listeners = await listen(host, port, interface=options.interface)
+            await serve_ledger(identity, store, listeners, events, metrics, options)
 
 
 async def serve_ledger(

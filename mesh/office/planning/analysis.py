@@ -8,7 +8,7 @@ from math import inf, isinf
 from typing import Any, Final
 
 from mesh.office.planning import figures
-from mesh.office.planning.changes import VariantComparison, VariantResult, compare, count_variants
+from mesh.office.planning.changes import VariantComparison, VariantResult, compare
 from mesh.office.planning.clone import CloneSample
 from mesh.office.planning.plan import VenuePlan
 
@@ -37,14 +37,6 @@ def analyse_plan(
         drawn.append(sample)
         if len(drawn) % 500 == 0:
             progress(len(drawn) / samples / 2)
-    variants = count_variants(plan, drawn)
-    done = 0
-
-    def step() -> None:
-        nonlocal done
-        done += 1
-        progress(0.5 + done / variants / 2)
-
     return PlanAnalysis(
         plan=plan,
         seed=seed,
@@ -52,7 +44,7 @@ def analyse_plan(
         groups=figures.group_clones(drawn),
         money=figures.money_figures(plan, drawn),
         last=figures.last_zones(drawn),
-        comparison=compare(plan, seed, drawn, step),
+        comparison=compare(plan, seed, drawn, lambda fraction: progress(0.5 + fraction / 2)),
     )
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import count
 from math import ceil, fsum
 from typing import Final
 
@@ -88,16 +89,20 @@ class VariantComparison:
 
 
 def compare(
-    plan: VenuePlan, seed: int, samples: Sequence[CloneSample], step: Callable[[], None] = lambda: None
+    plan: VenuePlan,
+    seed: int,
+    samples: Sequence[CloneSample],
+    progress: Callable[[float], None] = lambda fraction: None,
 ) -> VariantComparison:
-    """Simulate each variant with the seeds of the first `samples`. Call `step` after each variant."""
+    """Simulate each variant with the seeds of the first `samples`. `progress` receives the completed fraction."""
     zones = _slowest_zones(plan, samples)
     variants = causes(plan, zones), changes(plan, zones)
-    baseline = samples[: clones_to_compare(sum(map(len, variants)))]
+    total, done = sum(map(len, variants)), count(1)
+    baseline = samples[: clones_to_compare(total)]
 
     def evaluate(variant: PlanVariant) -> VariantResult:
         result = _summarise(variant.text, list(draw_samples(variant.plan, seed, len(baseline))))
-        step()
+        progress(next(done) / total)
         return result
 
     return VariantComparison(
@@ -110,12 +115,6 @@ def compare(
 
 def clones_to_compare(variants: int) -> int:
     return max(SAMPLES_MIN, min(SAMPLE_BUDGET // max(1, variants), SAMPLES_TO_COMPARE))
-
-
-def count_variants(plan: VenuePlan, samples: Sequence[CloneSample]) -> int:
-    """Return the number of variants that :func:`compare` will simulate."""
-    zones = _slowest_zones(plan, samples)
-    return len(causes(plan, zones)) + len(changes(plan, zones))
 
 
 def causes(plan: VenuePlan, zones: Sequence[PlannedZone]) -> list[PlanVariant]:

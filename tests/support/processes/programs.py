@@ -27,6 +27,7 @@ from typing import Any, Final, Self, TypeAlias
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.processes import fork_client
+from tests.support.processes.subcommand import launch_code
 
 HEARTBEAT_EVENTS: Final = frozenset({"held", "plan", "batch"})
 """Events that recur even when a program is stuck."""
@@ -135,11 +136,9 @@ def _start(
     """
     if platform.system() == "Linux":
         return Forked(command, arguments, streams, tree)
-    module, name = command.split(":")
     # A shell's background jobs inherit an ignored SIGINT.
     restore_sigint = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
-    imports = f"from {module} import {name}; from tests.support.processes.subcommand import run_subcommand"
-    code = f"{restore_sigint}; {imports}; run_subcommand({name})"
+    code = f"{restore_sigint}; {launch_code(command)}"
     environment = _environment(tree)
     stdin, stdout, stderr = streams
     return subprocess.Popen(

@@ -4,6 +4,8 @@ import sys
 
 import click
 
+from tests.support.paths import TREE
+
 
 def run_subcommand(command):
     """Call a function, or run a click command with the error handling that `tapmesh` gives it."""
@@ -11,3 +13,10 @@ def run_subcommand(command):
     if handler and isinstance(command, click.Command):
         command.invoke = handler()(command.invoke)
     return command()
+
+
+def launch_code(command):
+    """Return the code for `python -c` that runs `MODULE:NAME`."""
+    module, name = command.split(":")
+    find_tests = f"import sys; sys.path.append({str(TREE)!r})"
+    return f"{find_tests}; from {module} import {name}; from {__name__} import run_subcommand; run_subcommand({name})"

@@ -8,10 +8,11 @@ from __future__ import annotations
 import os
 import sys
 
+from tests.support.processes.subcommand import launch_code
+
 
 def enter() -> None:
     """Replace this process."""
     at = sys.argv.index("--")
     prefix, command, arguments = sys.argv[1:at], sys.argv[at + 1], sys.argv[at + 2 :]
-    module, name = command.split(":")
-    os.execvp(prefix[0], [*prefix, sys.executable, "-c", f"from {module} import {name}; {name}()", *arguments])
+    os.execvp(prefix[0], [*prefix, sys.executable, "-c", launch_code(command), *arguments])

@@ -12,13 +12,14 @@ from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.sender import Sender
 from gateway.forwarding.settlement import DeviceLogs
-from gateway.settlement.api.app import ServiceEvents, run_settlement
+from gateway.settlement.api.app import ServiceEvents, ServiceOptions, run_settlement
 from gateway.settlement.storage.backups import back_up
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import ACK_DELAY_S_MAX
 from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.shell.monitoring.monitor import Monitor
 
 
 class Site:
@@ -44,7 +45,7 @@ class Site:
     async def serving(self, home=None, **options):
         async def run(task_status):
             events = ServiceEvents(on_active=task_status.started)
-            await run_settlement(home or self.home, "127.0.0.1", 0, events, **options)
+            await run_settlement(home or self.home, "127.0.0.1", 0, events, ServiceOptions(**options), Monitor())
 
         async with trio.open_nursery() as nursery:
             port = await nursery.start(run)

@@ -5,7 +5,7 @@ import trio
 from click.testing import CliRunner
 
 from mesh.cli import main
-from mesh.commands.device import REQUEST_FILE, device
+from mesh.commands.device import REQUEST_FILE
 from mesh.core.kinds import Role
 from mesh.limits import NAME_BYTES_MAX, ZONE_CHARS_MAX
 from mesh.office.join_codes import open_office
@@ -45,9 +45,9 @@ def starting_zone(directory, setting=None):
 
 def test_devices_and_reports_know_the_zone_before_any_connection(event, tmp_path):
     list_devices(event, "Käsebar,reader,Süd")
-    run(device, "request", "--name=Käsebar", "--dir=by-file")
+    run("device", "request", "--name=Käsebar", "--dir=by-file")
     enrol("Käsebar", f"--request=by-file/{REQUEST_FILE}", "--out=response")
-    run(device, "accept", "response", "--dir=by-file")
+    run("device", "accept", "response", "--dir=by-file")
     enrol("Local", "--device=local", "--zone=north")
     enrol("Late", "--device=late")
     assert [starting_zone(tmp_path / name) for name in ("by-file", "local")] == ["Süd", "north"]
@@ -119,7 +119,7 @@ def test_devices_stay_in_the_first_zone_when_a_second_is_added(event, tmp_path):
     list_devices(event, "Bar,reader,\nTerrace,reader,east")
     run("venue", "starter", "--out=update", "--venue=event")
     for name in ("bar", "terrace"):
-        run(device, "load", "update", f"--dir={name}")
+        run("device", "load", "update", f"--dir={name}")
     assert [starting_zone(tmp_path / name) for name in ("bar", "terrace", "late")] == ["Süd", "east", "Süd"]
     assert "in a removed one, such as Terrace." in run("venue", "edit", "--remove-zone=east", "--venue=event")
 
