@@ -131,6 +131,8 @@ class Host:
             self._venue.transcript.append(f"{self.machine.name}: {' '.join(text.replace('--', '').split())}")
             self._screens.append(Screen(event, text, fields))
 
+    reply = emit
+
     async def type(self, line):
         """Type a line, and return the screens that follow."""
         self._venue.transcript.append(f"{self.machine.name}> {line}")
