@@ -35,9 +35,5 @@ def decode_aborted_credit(body: bytes) -> bytes:
 
 
 ABORTED_CREDIT: Final = EntryDefinition(
-    Kind.ABORTED_CREDIT,
-    Lane.MONEY,
-    lambda body, root: decode_aborted_credit(body),
-    lambda card: {"card": card.hex()},
-    SELLING,
+    Kind.ABORTED_CREDIT, Lane.MONEY, decode_aborted_credit, lambda card: {"card": card.hex()}, SELLING
 )

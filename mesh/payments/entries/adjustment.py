@@ -73,6 +73,4 @@ def _show(adjustment: Adjustment) -> dict[str, DisplayValue]:
     return {"reason": adjustment.credit_reason.name}
 
 
-ADJUSTMENT: Final = EntryDefinition(
-    Kind.ADJUSTMENT, Lane.MONEY, lambda body, root: decode_adjustment(body), _show, SELLING
-)
+ADJUSTMENT: Final = EntryDefinition(Kind.ADJUSTMENT, Lane.MONEY, decode_adjustment, _show, SELLING)

@@ -30,10 +30,5 @@ def _show(approval: Approval) -> dict[str, DisplayValue]:
 
 
 APPROVAL_RELEASE: Final = EntryDefinition(
-    Kind.APPROVAL_RELEASE,
-    Lane.CONTROL,
-    lambda body, root: decode_release(body),
-    _show,
-    SELLING | {Role.MANAGER},
-    _validate,
+    Kind.APPROVAL_RELEASE, Lane.CONTROL, decode_release, _show, SELLING | {Role.MANAGER}, _validate
 )

@@ -18,10 +18,10 @@ from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.codec import decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
@@ -196,13 +196,10 @@ def _show_reversal(reversal: PayoutReversal) -> dict[str, DisplayValue]:
     return show_fields(reversal, reason=reversal.reason.name.lower())
 
 
-_MANAGERS: Final = frozenset({Role.MANAGER})
-BANK_PAYOUT: Final = EntryDefinition(
-    Kind.BANK_PAYOUT, Lane.CONTROL, lambda body, root: decode_bank_payout(body), _show_payout, _MANAGERS
-)
+BANK_PAYOUT: Final = EntryDefinition(Kind.BANK_PAYOUT, Lane.CONTROL, decode_bank_payout, _show_payout, MANAGERS)
 PAYOUT_RELEASE: Final = EntryDefinition(
-    Kind.PAYOUT_RELEASE, Lane.CONTROL, lambda body, root: decode_payout_release(body), _show_release, _MANAGERS
+    Kind.PAYOUT_RELEASE, Lane.CONTROL, decode_payout_release, _show_release, MANAGERS
 )
 PAYOUT_REVERSAL: Final = EntryDefinition(
-    Kind.PAYOUT_REVERSAL, Lane.CONTROL, lambda body, root: decode_payout_reversal(body), _show_reversal, _MANAGERS
+    Kind.PAYOUT_REVERSAL, Lane.CONTROL, decode_payout_reversal, _show_reversal, MANAGERS
 )

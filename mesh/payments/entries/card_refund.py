@@ -66,6 +66,4 @@ def decode_card_refund(body: bytes) -> CardRefund:
             raise BadCardRefund("a CARD_REFUND body must be [void(16), state, amount_minor, cashier, reference]")
 
 
-CARD_REFUND: Final = EntryDefinition(
-    Kind.CARD_REFUND, Lane.MONEY, lambda body, root: decode_card_refund(body), writers=SELLING
-)
+CARD_REFUND: Final = EntryDefinition(Kind.CARD_REFUND, Lane.MONEY, decode_card_refund, writers=SELLING)

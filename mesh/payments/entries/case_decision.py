@@ -17,10 +17,10 @@ from enum import IntEnum
 from typing import Any, Final
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
@@ -122,9 +122,5 @@ def _show(decision: CaseDecision) -> dict[str, DisplayValue]:
     return show_fields(decision, omit=() if decision.own else ("own",), action=decision.action.name.lower())
 
 
-CASE_DECISION: Final = EntryDefinition(
-    Kind.CASE_DECISION, Lane.CONTROL, lambda body, root: decode_case_decision(body), _show, frozenset({Role.MANAGER})
-)
-CASE_RULING: Final = EntryDefinition(
-    Kind.CASE_RULING, Lane.CONTROL, lambda body, root: decode_case_ruling(body), _show, frozenset({Role.MANAGER})
-)
+CASE_DECISION: Final = EntryDefinition(Kind.CASE_DECISION, Lane.CONTROL, decode_case_decision, _show, MANAGERS)
+CASE_RULING: Final = EntryDefinition(Kind.CASE_RULING, Lane.CONTROL, decode_case_ruling, _show, MANAGERS)

@@ -18,7 +18,7 @@ from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import folded_name
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import (
     AMOUNT_MINOR_MAX,
@@ -28,7 +28,7 @@ from mesh.limits import (
     PRODUCT_NAME_CHARS_MAX,
     PRODUCTS_MAX,
 )
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_digest_list, is_int_in
 
 VAT_RATE_SCALE: Final = 10_000
@@ -193,6 +193,4 @@ def _show(catalogue: Catalogue) -> dict[str, DisplayValue]:
     return {"replaces": [digest.hex() for digest in catalogue.replaces], "products": products}
 
 
-CATALOGUE: Final = EntryDefinition(
-    Kind.CATALOGUE, Lane.CONTROL, lambda body, root: decode_catalogue(body), _show, frozenset({Role.MANAGER})
-)
+CATALOGUE: Final = EntryDefinition(Kind.CATALOGUE, Lane.CONTROL, decode_catalogue, _show, MANAGERS)

@@ -71,4 +71,4 @@ def _show(offsets: tuple[ClockOffset, ...]) -> dict[str, DisplayValue]:
     return {"readings": readings}
 
 
-CLOCKS: Final = EntryDefinition(Kind.CLOCKS, Lane.TELEMETRY, lambda body, root: decode_clocks(body), _show)
+CLOCKS: Final = EntryDefinition(Kind.CLOCKS, Lane.TELEMETRY, decode_clocks, _show)

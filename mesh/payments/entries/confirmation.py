@@ -72,6 +72,4 @@ def _show(confirmation: Confirmation) -> dict[str, DisplayValue]:
     return {"devices": rows}
 
 
-CONFIRMATION: Final = EntryDefinition(
-    Kind.CONFIRMATION, Lane.TELEMETRY, lambda body, root: decode_confirmation(body), _show
-)
+CONFIRMATION: Final = EntryDefinition(Kind.CONFIRMATION, Lane.TELEMETRY, decode_confirmation, _show)

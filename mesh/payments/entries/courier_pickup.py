@@ -63,4 +63,4 @@ def _show(pickup: Pickup) -> dict[str, DisplayValue]:
     return {"phone": pickup.phone.hex(), "logs": logs}
 
 
-CARRIED: Final = EntryDefinition(Kind.CARRIED, Lane.CONTROL, lambda body, root: decode_pickup(body), _show)
+CARRIED: Final = EntryDefinition(Kind.CARRIED, Lane.CONTROL, decode_pickup, _show)

@@ -21,6 +21,9 @@ DisplayValue: TypeAlias = "str | int | bool | None | Sequence[DisplayValue] | Ma
 """A JSON-compatible value. Bytes are shown in hexadecimal, and keys end in their unit, as in `time_ms`."""
 Body = TypeVar("Body")
 
+MANAGERS: Final = frozenset({Role.MANAGER})
+TILLS: Final = frozenset({Role.TILL})
+
 _RELEASED_KEYS: Final = {"log_id": "log", "tap_id": "tap", "record_hash": "record", "consumed": "spent_twice"}
 """The JSON keys that differ from their field's name."""
 
@@ -61,12 +64,18 @@ def _show_value(value: Any) -> DisplayValue:
 
 
 @dataclass(frozen=True, slots=True)
+class WithRoot(Generic[Body]):
+    """A decoder that also verifies the signatures in a body, and so needs the venue's root certificate."""
+
+    verify: Callable[[bytes, VenueRoot], Body]
+
+
+@dataclass(frozen=True, slots=True)
 class EntryDefinition(Generic[Body]):
     kind: Kind
     lane: Lane | None
     """The lane (priority class) in which the kind is valid; None for any."""
-    read: Callable[[bytes, VenueRoot], Body]
-    """Decodes a body and verifies any signatures in it, or raises `PeerError`."""
+    decode: Callable[[bytes], Body] | WithRoot[Body]
     show: Callable[[Body], dict[str, DisplayValue]] = show_fields
     """Its keys are the released JSON of `log show`, so renaming or reordering a body's fields needs care."""
     writers: frozenset[Role] = frozenset(Role)
@@ -79,6 +88,10 @@ class EntryDefinition(Generic[Body]):
         if self.lane in {None, lane}:
             return None
         return f"a {self.kind.name} in the {lane.name.lower()} lane counts for nothing"
+
+    def read(self, body: bytes, root: VenueRoot) -> Body:
+        """Decode a body and verify any signatures in it, or raise `PeerError`."""
+        return self.decode.verify(body, root) if isinstance(self.decode, WithRoot) else self.decode(body)
 
     def read_valid(self, body: bytes, genesis: Genesis, root: VenueRoot) -> Body:
         """Return the decoded body of an entry in this log, or raise :class:`InvalidEntry`. Trust is not checked."""

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
@@ -42,5 +42,5 @@ def decode_device_return(body: bytes) -> DeviceReturn:
 
 
 DEVICE_RETURN: Final[EntryDefinition[DeviceReturn]] = EntryDefinition(
-    Kind.DEVICE_RETURN, Lane.CONTROL, lambda body, root: decode_device_return(body), writers=frozenset({Role.MANAGER})
+    Kind.DEVICE_RETURN, Lane.CONTROL, decode_device_return, writers=MANAGERS
 )

@@ -10,6 +10,4 @@ from typing import Final
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.definition import EntryDefinition
 
-DOUBLE_SPEND: Final = EntryDefinition(
-    Kind.DOUBLE_SPEND, Lane.CONTROL, lambda body, root: body, lambda proof: {"proof": proof.hex()}
-)
+DOUBLE_SPEND: Final = EntryDefinition(Kind.DOUBLE_SPEND, Lane.CONTROL, bytes, lambda proof: {"proof": proof.hex()})

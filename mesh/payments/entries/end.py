@@ -78,4 +78,4 @@ def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
             raise BadEnd("an unfinished tap must be [tap_id(16), operation, amount, card(8)]")
 
 
-END: Final = EntryDefinition(Kind.END, Lane.CONTROL, lambda body, root: decode_end(body), writers=SELLING)
+END: Final = EntryDefinition(Kind.END, Lane.CONTROL, decode_end, writers=SELLING)

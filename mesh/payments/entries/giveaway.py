@@ -100,4 +100,4 @@ def _show(giveaway: Giveaway) -> dict[str, DisplayValue]:
     }
 
 
-GIVEAWAY: Final = EntryDefinition(Kind.GIVEAWAY, Lane.MONEY, lambda body, root: decode_giveaway(body), _show, SELLING)
+GIVEAWAY: Final = EntryDefinition(Kind.GIVEAWAY, Lane.MONEY, decode_giveaway, _show, SELLING)

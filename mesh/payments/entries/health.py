@@ -106,4 +106,4 @@ def _parse_fault(value: Value) -> Fault:
             raise BadHealth("a fault must be [code, amount, detail]")
 
 
-HEALTH: Final = EntryDefinition(Kind.HEALTH, Lane.TELEMETRY, lambda body, root: decode_health(body))
+HEALTH: Final = EntryDefinition(Kind.HEALTH, Lane.TELEMETRY, decode_health)

@@ -157,4 +157,4 @@ def _show(heartbeat: Heartbeat) -> dict[str, DisplayValue]:
     }
 
 
-HEARTBEAT: Final = EntryDefinition(Kind.HEARTBEAT, Lane.TELEMETRY, lambda body, root: decode_heartbeat(body), _show)
+HEARTBEAT: Final = EntryDefinition(Kind.HEARTBEAT, Lane.TELEMETRY, decode_heartbeat, _show)

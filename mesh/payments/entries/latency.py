@@ -112,4 +112,4 @@ def _show(body: LatencyBody) -> dict[str, DisplayValue]:
     }
 
 
-LATENCY: Final = EntryDefinition(Kind.LATENCY, None, lambda body, root: decode_latency(body), _show)
+LATENCY: Final = EntryDefinition(Kind.LATENCY, None, decode_latency, _show)

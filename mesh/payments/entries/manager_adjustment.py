@@ -16,11 +16,11 @@ from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, NIGHTS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.night import REASON_CHARS_MAX
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
@@ -195,9 +195,5 @@ def _show(adjustment: ManagerAdjustment) -> dict[str, DisplayValue]:
 
 
 MANAGER_ADJUSTMENT: Final = EntryDefinition(
-    Kind.MANAGER_ADJUSTMENT,
-    Lane.CONTROL,
-    lambda body, root: decode_manager_adjustment(body),
-    _show,
-    frozenset({Role.MANAGER}),
+    Kind.MANAGER_ADJUSTMENT, Lane.CONTROL, decode_manager_adjustment, _show, MANAGERS
 )

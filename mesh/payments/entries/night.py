@@ -19,7 +19,7 @@ from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, KNOWN_HEADS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 PREFIX_BYTES: Final = 8
@@ -145,10 +145,6 @@ def _show_write_off(write_off: WriteOffBody) -> dict[str, DisplayValue]:
     return show_fields(write_off, night=write_off.night or None)
 
 
-CLOSE: Final = EntryDefinition(Kind.CLOSE, Lane.CONTROL, lambda body, root: decode_close(body), _show_close, SELLING)
-NIGHT_END: Final = EntryDefinition(
-    Kind.NIGHT_END, Lane.CONTROL, lambda body, root: decode_night_end(body), _show_night_end, NIGHT_ENDERS
-)
-WRITE_OFF: Final = EntryDefinition(
-    Kind.WRITE_OFF, Lane.CONTROL, lambda body, root: decode_write_off(body), _show_write_off, frozenset({Role.MANAGER})
-)
+CLOSE: Final = EntryDefinition(Kind.CLOSE, Lane.CONTROL, decode_close, _show_close, SELLING)
+NIGHT_END: Final = EntryDefinition(Kind.NIGHT_END, Lane.CONTROL, decode_night_end, _show_night_end, NIGHT_ENDERS)
+WRITE_OFF: Final = EntryDefinition(Kind.WRITE_OFF, Lane.CONTROL, decode_write_off, _show_write_off, MANAGERS)

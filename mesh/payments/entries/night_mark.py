@@ -19,14 +19,12 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
-from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, KNOWN_HEADS_MAX, NIGHTS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.night import NIGHT_ENDERS, REASON_CHARS_MAX, BadNightEntry
-
-_MANAGERS: Final = frozenset({Role.MANAGER})
 
 
 class NightEvent(IntEnum):
@@ -54,8 +52,8 @@ _WRITERS: Final = {
     NightEvent.OPENED: SELLING,
     NightEvent.CLOSED: SELLING,
     NightEvent.ARCHIVED: NIGHT_ENDERS,
-    NightEvent.EVENT_ENDED: _MANAGERS,
-    NightEvent.EVENT_RESUMED: _MANAGERS,
+    NightEvent.EVENT_ENDED: MANAGERS,
+    NightEvent.EVENT_RESUMED: MANAGERS,
 }
 
 
@@ -167,16 +165,7 @@ def _show_sign_off(sign_off: SignOff) -> dict[str, DisplayValue]:
 
 
 NIGHT_MARK: Final = EntryDefinition(
-    Kind.NIGHT_MARK,
-    Lane.CONTROL,
-    lambda body, root: decode_night_mark(body),
-    _show_mark,
-    SELLING | NIGHT_ENDERS,
-    _check_writer,
+    Kind.NIGHT_MARK, Lane.CONTROL, decode_night_mark, _show_mark, SELLING | NIGHT_ENDERS, _check_writer
 )
-SIGN_OFF: Final = EntryDefinition(
-    Kind.SIGN_OFF, Lane.CONTROL, lambda body, root: decode_sign_off(body), _show_sign_off, _MANAGERS
-)
-FIRST_NIGHT: Final = EntryDefinition(
-    Kind.FIRST_NIGHT, Lane.CONTROL, lambda body, root: decode_first_night(body), writers=_MANAGERS
-)
+SIGN_OFF: Final = EntryDefinition(Kind.SIGN_OFF, Lane.CONTROL, decode_sign_off, _show_sign_off, MANAGERS)
+FIRST_NIGHT: Final = EntryDefinition(Kind.FIRST_NIGHT, Lane.CONTROL, decode_first_night, writers=MANAGERS)

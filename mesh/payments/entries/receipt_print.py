@@ -59,4 +59,4 @@ def decode_print(body: bytes) -> PrintBody:
             raise BadPrint("a PRINT body must be [1, sale(16), receipt, copy, cashier]")
 
 
-PRINT: Final = EntryDefinition(Kind.PRINT, Lane.MONEY, lambda body, root: decode_print(body), writers=SELLING)
+PRINT: Final = EntryDefinition(Kind.PRINT, Lane.MONEY, decode_print, writers=SELLING)

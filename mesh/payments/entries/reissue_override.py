@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
@@ -53,6 +53,4 @@ def _show(body: ReissueOverride) -> dict[str, DisplayValue]:
     return {"card": body.wristband.hex(), "amount_minor": body.amount_minor, "cashier": body.cashier}
 
 
-REISSUE_OVERRIDE: Final = EntryDefinition(
-    Kind.REISSUE_OVERRIDE, Lane.MONEY, lambda body, root: decode_reissue_override(body), _show, frozenset({Role.TILL})
-)
+REISSUE_OVERRIDE: Final = EntryDefinition(Kind.REISSUE_OVERRIDE, Lane.MONEY, decode_reissue_override, _show, TILLS)

@@ -53,6 +53,4 @@ def decode_rules(body: bytes) -> int:
             raise BadRules("a RULES body must be [version]")
 
 
-RULES: Final = EntryDefinition(
-    Kind.RULES, Lane.CONTROL, lambda body, root: decode_rules(body), lambda newest: {"newest": newest}, RULES_WRITERS
-)
+RULES: Final = EntryDefinition(Kind.RULES, Lane.CONTROL, decode_rules, lambda newest: {"newest": newest}, RULES_WRITERS)

@@ -234,4 +234,4 @@ def _validate(body: bytes, author: DeviceCertificate) -> str | None:
     return None if owed == paid else f"its lines come to {owed} and its tenders to {paid}"
 
 
-SALE: Final = EntryDefinition(Kind.SALE, Lane.MONEY, lambda body, root: decode_sale(body), _show, SELLING, _validate)
+SALE: Final = EntryDefinition(Kind.SALE, Lane.MONEY, decode_sale, _show, SELLING, _validate)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, WithRoot, show_fields
 from mesh.payments.formats.acknowledgement import VerifiedAcknowledgement, verify_acknowledgement
 from mesh.payments.formats.acknowledgement_batch import VerifiedAcknowledgementBatch, verify_acknowledgement_batch
 from mesh.payments.formats.fiscal_mark import VerifiedMark, verify_mark
@@ -49,11 +49,13 @@ def _show_fiscal_acknowledgement(verified: VerifiedMark) -> dict[str, DisplayVal
     }
 
 
-RECEIPT: Final = EntryDefinition(Kind.RECEIPT, Lane.CONTROL, verify_acknowledgement, _show_acknowledgement)
-ACK_BATCH: Final = EntryDefinition(Kind.ACK_BATCH, Lane.CONTROL, verify_acknowledgement_batch, _show_batch)
-SUCCESSION: Final = EntryDefinition(Kind.SUCCESSION, Lane.CONTROL, verify_succession, _show_succession)
-CHECK_REQUEST: Final = EntryDefinition(
-    Kind.CHECK_REQUEST, Lane.CONTROL, lambda body, root: decode_check_request(body), writers=SELLING
+RECEIPT: Final = EntryDefinition(Kind.RECEIPT, Lane.CONTROL, WithRoot(verify_acknowledgement), _show_acknowledgement)
+ACK_BATCH: Final = EntryDefinition(Kind.ACK_BATCH, Lane.CONTROL, WithRoot(verify_acknowledgement_batch), _show_batch)
+SUCCESSION: Final = EntryDefinition(Kind.SUCCESSION, Lane.CONTROL, WithRoot(verify_succession), _show_succession)
+CHECK_REQUEST: Final = EntryDefinition(Kind.CHECK_REQUEST, Lane.CONTROL, decode_check_request, writers=SELLING)
+CHECK_ANSWER: Final = EntryDefinition(
+    Kind.CHECK_ANSWER, Lane.CONTROL, WithRoot(verify_check_response), _show_check_response
 )
-CHECK_ANSWER: Final = EntryDefinition(Kind.CHECK_ANSWER, Lane.CONTROL, verify_check_response, _show_check_response)
-FISCAL_MARK: Final = EntryDefinition(Kind.FISCAL_MARK, Lane.CONTROL, verify_mark, _show_fiscal_acknowledgement)
+FISCAL_MARK: Final = EntryDefinition(
+    Kind.FISCAL_MARK, Lane.CONTROL, WithRoot(verify_mark), _show_fiscal_acknowledgement
+)

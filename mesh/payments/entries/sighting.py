@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.definition import TILLS, EntryDefinition
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
 from mesh.payments.entries.tap import show_record
 from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, decode_record
@@ -37,6 +37,4 @@ def decode_sighting(body: bytes) -> bytes:
             raise BadSighting("a SIGHTING body must be [record], with its signature or MAC")
 
 
-SIGHTING: Final = EntryDefinition(
-    Kind.SIGHTING, Lane.CONTROL, lambda body, root: decode_sighting(body), show_record, frozenset({Role.TILL})
-)
+SIGHTING: Final = EntryDefinition(Kind.SIGHTING, Lane.CONTROL, decode_sighting, show_record, TILLS)

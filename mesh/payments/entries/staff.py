@@ -21,10 +21,10 @@ from typing import Final
 from nacl import pwhash
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX, STAFF_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_digest_list, is_int_in
 
 NO_CASHIER: Final = 0
@@ -128,13 +128,11 @@ def _show(staff: StaffList) -> dict[str, DisplayValue]:
     return {"replaces": [digest.hex() for digest in staff.replaces], "cashiers": rows}
 
 
-STAFF: Final = EntryDefinition(
-    Kind.STAFF, Lane.CONTROL, lambda body, root: decode_staff(body), _show, frozenset({Role.MANAGER})
-)
+STAFF: Final = EntryDefinition(Kind.STAFF, Lane.CONTROL, decode_staff, _show, MANAGERS)
 SUPERVISORS: Final = EntryDefinition(
     Kind.SUPERVISORS,
     Lane.CONTROL,
-    lambda body, root: decode_supervisors(body),
+    decode_supervisors,
     lambda named: {"staff": named[0].hex(), "supervisors": [*sorted(named[1])]},
-    frozenset({Role.MANAGER}),
+    MANAGERS,
 )

@@ -17,10 +17,10 @@ from typing import Final, TypeAlias
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name, folded_name
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, STOCK_NUMBER_MAX, STOCK_ROWS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 STOCK_VERSION = 1
@@ -89,6 +89,4 @@ def _show(delivery: Delivery) -> dict[str, DisplayValue]:
     return {"again": delivery.again, "rows": rows}
 
 
-STOCK: Final = EntryDefinition(
-    Kind.STOCK, Lane.CONTROL, lambda body, root: decode_delivery(body), _show, frozenset({Role.MANAGER})
-)
+STOCK: Final = EntryDefinition(Kind.STOCK, Lane.CONTROL, decode_delivery, _show, MANAGERS)

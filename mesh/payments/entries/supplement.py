@@ -13,6 +13,7 @@ Earlier releases reject the method TICKET, so a supplement with that method is a
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
@@ -87,12 +88,8 @@ def _show(supplement: Supplement) -> dict[str, DisplayValue]:
 
 
 SUPPLEMENT: Final = EntryDefinition(
-    Kind.SUPPLEMENT, Lane.MONEY, lambda body, root: decode_supplement(body, Kind.SUPPLEMENT), _show, SELLING
+    Kind.SUPPLEMENT, Lane.MONEY, partial(decode_supplement, kind=Kind.SUPPLEMENT), _show, SELLING
 )
 TICKET_SUPPLEMENT: Final = EntryDefinition(
-    Kind.TICKET_SUPPLEMENT,
-    Lane.MONEY,
-    lambda body, root: decode_supplement(body, Kind.TICKET_SUPPLEMENT),
-    _show,
-    SELLING,
+    Kind.TICKET_SUPPLEMENT, Lane.MONEY, partial(decode_supplement, kind=Kind.TICKET_SUPPLEMENT), _show, SELLING
 )

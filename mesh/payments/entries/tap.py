@@ -40,5 +40,5 @@ def _validate(body: bytes, author: DeviceCertificate) -> str | None:
     return f"invalid tap: {result.value}" if isinstance(result, TapRejection) else None
 
 
-TAP: Final = EntryDefinition(Kind.TAP, Lane.MONEY, lambda body, root: decode_tap(body), _show, validate=_validate)
-ABORT: Final = EntryDefinition(Kind.ABORT, Lane.MONEY, lambda body, root: decode_abort(body))
+TAP: Final = EntryDefinition(Kind.TAP, Lane.MONEY, decode_tap, _show, validate=_validate)
+ABORT: Final = EntryDefinition(Kind.ABORT, Lane.MONEY, decode_abort)

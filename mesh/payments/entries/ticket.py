@@ -16,10 +16,10 @@ from itertools import starmap
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
@@ -163,13 +163,6 @@ def _show_ack(ack: TicketAck) -> dict[str, DisplayValue]:
     return {"lists": {list_id.hex(): sorted(map(bytes.hex, tickets)) for list_id, tickets in ack.items()}}
 
 
-_MANAGERS, _TILLS = frozenset({Role.MANAGER}), frozenset({Role.TILL})
-TICKET_LIST: Final = EntryDefinition(
-    Kind.TICKET_LIST, Lane.CONTROL, lambda body, root: decode_ticket_list(body), _show_list, _MANAGERS
-)
-TICKET_LOAD: Final = EntryDefinition(
-    Kind.TICKET_LOAD, Lane.MONEY, lambda body, root: decode_ticket_load(body), _show_load, _TILLS
-)
-TICKET_ACK: Final = EntryDefinition(
-    Kind.TICKET_ACK, Lane.TELEMETRY, lambda body, root: decode_ticket_ack(body), _show_ack, _TILLS
-)
+TICKET_LIST: Final = EntryDefinition(Kind.TICKET_LIST, Lane.CONTROL, decode_ticket_list, _show_list, MANAGERS)
+TICKET_LOAD: Final = EntryDefinition(Kind.TICKET_LOAD, Lane.MONEY, decode_ticket_load, _show_load, TILLS)
+TICKET_ACK: Final = EntryDefinition(Kind.TICKET_ACK, Lane.TELEMETRY, decode_ticket_ack, _show_ack, TILLS)

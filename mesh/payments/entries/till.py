@@ -99,4 +99,4 @@ def _show(till: TillBody) -> dict[str, DisplayValue]:
     return show_fields(till, omit=("closing",)) | ({} if till.closing is None else show_fields(till.closing))
 
 
-TILL: Final = EntryDefinition(Kind.TILL, Lane.MONEY, lambda body, root: decode_till(body), _show, SELLING)
+TILL: Final = EntryDefinition(Kind.TILL, Lane.MONEY, decode_till, _show, SELLING)

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
-from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, EntryDefinition
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import KEY_ID_BYTES, WRISTBAND_ID_BYTES
 
@@ -55,6 +55,4 @@ def decode_top_up_credit(body: bytes) -> TopUpCredit:
             raise BadTopUpCredit("a TOP_UP_CREDIT body must be [card, till, amount_minor, count, number]")
 
 
-TOP_UP_CREDIT: Final = EntryDefinition(
-    Kind.TOP_UP_CREDIT, Lane.CONTROL, lambda body, root: decode_top_up_credit(body), writers=frozenset({Role.MANAGER})
-)
+TOP_UP_CREDIT: Final = EntryDefinition(Kind.TOP_UP_CREDIT, Lane.CONTROL, decode_top_up_credit, writers=MANAGERS)

@@ -15,15 +15,16 @@ from __future__ import annotations
 
 from dataclasses import astuple, dataclass
 from datetime import date
+from functools import partial
 from typing import Final, NamedTuple, TypeGuard
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NIGHTS_MAX, TRADER_AMOUNT_MINOR_MAX, TRADER_BARS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.sale import RATE_MAX
 
@@ -31,7 +32,6 @@ RULES_TRADERS: Final = 4
 """The accounting rules version from which these entries have an effect."""
 ORGANISER: Final = ""
 """The name under which bars are taken back from their traders."""
-_MANAGERS: Final = frozenset({Role.MANAGER})
 _EPOCH_ORDINAL: Final = date(1970, 1, 1).toordinal()
 
 
@@ -224,19 +224,15 @@ def _show_statement(issued: IssuedStatement) -> dict[str, DisplayValue]:
     return show_fields(issued, omit=("amounts",), **amounts)
 
 
-TRADER: Final = EntryDefinition(
-    Kind.TRADER, Lane.CONTROL, lambda body, root: decode_assignment(body), _show_assignment, _MANAGERS
-)
-TRADER_PAYMENT: Final = EntryDefinition(
-    Kind.TRADER_PAYMENT, Lane.CONTROL, lambda body, root: decode_payment(body), writers=_MANAGERS
-)
+TRADER: Final = EntryDefinition(Kind.TRADER, Lane.CONTROL, decode_assignment, _show_assignment, MANAGERS)
+TRADER_PAYMENT: Final = EntryDefinition(Kind.TRADER_PAYMENT, Lane.CONTROL, decode_payment, writers=MANAGERS)
 TRADER_STATEMENT: Final = EntryDefinition(
-    Kind.TRADER_STATEMENT, Lane.CONTROL, lambda body, root: decode_issued_statement(body), _show_statement, _MANAGERS
+    Kind.TRADER_STATEMENT, Lane.CONTROL, decode_issued_statement, _show_statement, MANAGERS
 )
 ADJUSTED_STATEMENT: Final = EntryDefinition(
     Kind.ADJUSTED_STATEMENT,
     Lane.CONTROL,
-    lambda body, root: decode_issued_statement(body, Kind.ADJUSTED_STATEMENT),
+    partial(decode_issued_statement, kind=Kind.ADJUSTED_STATEMENT),
     _show_statement,
-    _MANAGERS,
+    MANAGERS,
 )

@@ -10,14 +10,14 @@ from typing import Final
 from mesh.core.fork import ForkProof, check_fork_proof
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement, parse_revocation
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, WithRoot, show_fields
 
 
 def _show_fork_proof(proof: ForkProof) -> dict[str, DisplayValue]:
     return {"log": proof.log_id.hex(), "at_seq": proof.seq}
 
 
-FORK_PROOF: Final = EntryDefinition(Kind.FORK_PROOF, Lane.CONTROL, check_fork_proof, _show_fork_proof)
+FORK_PROOF: Final = EntryDefinition(Kind.FORK_PROOF, Lane.CONTROL, WithRoot(check_fork_proof), _show_fork_proof)
 
 
 def _show_revocation(statement: RevocationStatement) -> dict[str, DisplayValue]:
@@ -25,4 +25,4 @@ def _show_revocation(statement: RevocationStatement) -> dict[str, DisplayValue]:
     return show_fields(statement, omit=("body", "is_chained"), cut=cut)
 
 
-REVOCATION: Final = EntryDefinition(Kind.REVOCATION, Lane.CONTROL, parse_revocation, _show_revocation)
+REVOCATION: Final = EntryDefinition(Kind.REVOCATION, Lane.CONTROL, WithRoot(parse_revocation), _show_revocation)
