@@ -11,7 +11,7 @@ from typing import Any, Final, Literal
 import click
 
 from mesh.commands.options import FILE, dir_option
-from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
+from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER
 from mesh.commands.running import run_interruptible
 from mesh.payments.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.net.network import Endpoint
@@ -97,11 +97,10 @@ def run(  # noqa: PLR0913 - one for each option
 
     require_screen_for_tablets(tablets, screen_port)
     equipment = EquipmentOptions(card_terminal, printer, device_path != "none", wait_for_device)
-    with exit_on_error():
-        translator = ENGLISH if texts is None else load_translator(texts, options.directory)
-        screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
-        options = replace(options, program="reader", own_catalogue=translator.own_catalogue)
-        run_reader(options, device_path, screens, equipment, Output(options.as_json))
+    translator = ENGLISH if texts is None else load_translator(texts, options.directory)
+    screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
+    options = replace(options, program="reader", own_catalogue=translator.own_catalogue)
+    run_reader(options, device_path, screens, equipment, Output(options.as_json))
 
 
 @reader.command("texts")
@@ -121,9 +120,8 @@ def print_texts(as_po: bool, source: str | None) -> None:
     """
     from reader.display.translation import ENGLISH, export_po, load_translator, toml_template  # noqa: PLC0415
 
-    with exit_on_error():
-        translator = ENGLISH if source is None else load_translator(source, Path())
-        click.echo(export_po(translator) if as_po or source else toml_template(), nl=False)
+    translator = ENGLISH if source is None else load_translator(source, Path())
+    click.echo(export_po(translator) if as_po or source else toml_template(), nl=False)
 
 
 @reader.command()
@@ -139,8 +137,7 @@ def warm(directory: Path, device_path: str, as_json: bool) -> None:
     from reader.chips.radio import LazyRadio  # noqa: PLC0415
     from reader.program.app import check_readiness  # noqa: PLC0415
 
-    with exit_on_error():
-        run_interruptible(partial(check_readiness, directory, LazyRadio(device_path), Output(as_json)))
+    run_interruptible(partial(check_readiness, directory, LazyRadio(device_path), Output(as_json)))
 
 
 @reader.command("hardware-test")
@@ -174,7 +171,6 @@ def hardware_test(device_path: str, wristbands: int, pulls: int | None, report: 
 
     if pulls is None:
         pulls = PULLS if sys.stdout.isatty() else 0
-    with exit_on_error():
-        verdict = run_hardware_test(device_path, report, wristbands, pulls, Output(as_json))
+    verdict = run_hardware_test(device_path, report, wristbands, pulls, Output(as_json))
     if verdict is not Verdict.PASSED:
         raise click.exceptions.Exit(EXIT_OTHER if verdict is Verdict.FAILED else EXIT_LOCAL)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from mesh.commands.options import venue_option
-from mesh.commands.output import EXIT_LOCAL, echo, exit_on_error
+from mesh.commands.output import EXIT_LOCAL, echo
 
 if TYPE_CHECKING:
     from reader.office import Job, WristbandDesk
@@ -54,7 +54,7 @@ def _work(venue: Path, device_path: str, count: int | None, choose: Callable[[Wr
     if device_path == NO_DEVICE:
         raise click.BadParameter("this command needs an NFC reader", param_hint="--device")
     tally = Counter[Verdict]()
-    with exit_on_error(), open_desk(venue) as desk:
+    with open_desk(venue) as desk:
         job = choose(desk)
         with closing(open_radio(device_path)) as antenna, suppress(KeyboardInterrupt):
             echo("Present wristbands one at a time. Press Ctrl-C to finish.")

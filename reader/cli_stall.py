@@ -15,7 +15,7 @@ from click.core import ParameterSource
 
 from mesh.commands.list_import import ImportDialogue, dry_run_option, yes_option
 from mesh.commands.options import DIRECTORY, FILE
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.commands.venue_settings import setting_options
 from mesh.payments.service.program import ProgramOptions, metrics_option
 from mesh.payments.service.settings import BY_PARAMETER, read_settings
@@ -39,8 +39,7 @@ def stall() -> None:
 def _load_saved_options(context: click.Context, _: click.Parameter, directory: Path) -> Path:
     """Use the stall's saved settings as defaults for the other options."""
     if not context.resilient_parsing:
-        with exit_on_error():
-            context.default_map = read_settings(directory).by_parameter()
+        context.default_map = read_settings(directory).by_parameter()
     return directory
 
 
@@ -104,52 +103,51 @@ def open_command(
     seller = {field: settings[field] for field in SELLER_OPTIONS if settings[field] is not None}
     setup = StallSetup(settings["name"], settings["prices"], settings["currency"], settings["rounding"], seller)
     dialogue = ImportDialogue(dry_run, yes, use_stderr=as_json)
-    with exit_on_error():
-        translator = ENGLISH
-        if settings["texts"] is not None:
-            translator = load_translator(settings["texts"], directory)
-            if (texts_file := Path(settings["texts"])).exists():
-                settings["texts"] = str(texts_file.resolve())  # Later runs may have another working directory.
-        if is_stall(directory):
-            if not dry_run:
-                require_closed(directory)
-            update_stall(directory, setup, dialogue)
-        else:
-            create_stall(directory, setup, _DEFAULT_CURRENCY, dialogue)
-            explicit = set(_SAVED_OPTIONS)
-        settings_text = updated_settings(directory, _as_settings({key: settings[key] for key in explicit}))
-        if dry_run:
-            dialogue.end_dry_run()
-            return
-        from reader.program.app import ScreenOptions  # noqa: PLC0415
-        from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
-        from reader.program.run import run_reader  # noqa: PLC0415
+    translator = ENGLISH
+    if settings["texts"] is not None:
+        translator = load_translator(settings["texts"], directory)
+        if (texts_file := Path(settings["texts"])).exists():
+            settings["texts"] = str(texts_file.resolve())  # Later runs may have another working directory.
+    if is_stall(directory):
+        if not dry_run:
+            require_closed(directory)
+        update_stall(directory, setup, dialogue)
+    else:
+        create_stall(directory, setup, _DEFAULT_CURRENCY, dialogue)
+        explicit = set(_SAVED_OPTIONS)
+    settings_text = updated_settings(directory, _as_settings({key: settings[key] for key in explicit}))
+    if dry_run:
+        dialogue.end_dry_run()
+        return
+    from reader.program.app import ScreenOptions  # noqa: PLC0415
+    from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
+    from reader.program.run import run_reader  # noqa: PLC0415
 
-        greeting = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
+    greeting = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
 
-        def opened(address: str) -> None:
-            save_settings(directory, settings_text)  # Saved only now that they are known to work.
-            if not as_json:
-                greeting.opened(address)
+    def opened(address: str) -> None:
+        save_settings(directory, settings_text)  # Saved only now that they are known to work.
+        if not as_json:
+            greeting.opened(address)
 
-        options = ProgramOptions(
-            directory,
-            zone=None,
-            listen=None,
-            peers=(),
-            mdns=False,
-            interface=None,
-            as_json=as_json,
-            until_eof=False,
-            network=False,
-            metrics=settings["metrics"],
-            program="stall",
-        )
-        device_path, card_terminal = settings["device_path"], settings["card_terminal"]
-        screens = ScreenOptions(settings["screen_port"], opened=opened, texts=translator)
-        is_saved = "device_path" not in explicit  # A saved NFC reader has worked before, so it is only unplugged.
-        equipment = EquipmentOptions(card_terminal, settings["printer"], device_path != "none", is_saved)
-        run_reader(options, device_path, screens, equipment, Output(as_json, shows_text=_is_relevant))
+    options = ProgramOptions(
+        directory,
+        zone=None,
+        listen=None,
+        peers=(),
+        mdns=False,
+        interface=None,
+        as_json=as_json,
+        until_eof=False,
+        network=False,
+        metrics=settings["metrics"],
+        program="stall",
+    )
+    device_path, card_terminal = settings["device_path"], settings["card_terminal"]
+    screens = ScreenOptions(settings["screen_port"], opened=opened, texts=translator)
+    is_saved = "device_path" not in explicit  # A saved NFC reader has worked before, so it is only unplugged.
+    equipment = EquipmentOptions(card_terminal, settings["printer"], device_path != "none", is_saved)
+    run_reader(options, device_path, screens, equipment, Output(as_json, shows_text=_is_relevant))
     if not as_json:
         echo(f"Stopped. To see the takings: tapmesh report {directory}")
 
@@ -181,9 +179,8 @@ def prices_command(prices: Path, directory: Path, *, dry_run: bool, yes: bool) -
     from reader.program.stall_setup import StallSetup, update_stall  # noqa: PLC0415
 
     dialogue = ImportDialogue(dry_run, yes)
-    with exit_on_error():
-        require_stall(directory)
-        update_stall(directory, StallSetup(prices=prices), dialogue)
+    require_stall(directory)
+    update_stall(directory, StallSetup(prices=prices), dialogue)
     if dry_run:
         dialogue.end_dry_run()
 

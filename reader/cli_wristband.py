@@ -12,7 +12,6 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.output import exit_on_error
 from reader.chips.hidden_state import FACTORY_STATE
 from reader.chips.image import BadImage, blank_image, load_image, newest_seq, save_image, slot_records
 from reader.chips.timing import LAYOUTS, Chip, whole_tap
@@ -82,10 +81,9 @@ def run(  # noqa: PLR0913 - one parameter per option
     pace = NO_WAITING if no_waiting else REAL_CHIP
     if block_ms is not None:
         pace = replace(pace, block_us=block_ms * 1000)
-    with exit_on_error():
-        if not image.exists():
-            save_image(image, blank_image(_parse_serial(serial), Chip(chip)))
-        emulator = Emulator(image, port, pace, tear_after, report, tear_at_command)
+    if not image.exists():
+        save_image(image, blank_image(_parse_serial(serial), Chip(chip)))
+    emulator = Emulator(image, port, pace, tear_after, report, tear_at_command)
     report("ready", 0)
     with suppress(PulledAway, KeyboardInterrupt):
         emulator.run()
@@ -97,10 +95,9 @@ def run(  # noqa: PLR0913 - one parameter per option
 @_CHIP
 def new(file: Path, serial: str | None, chip: str) -> None:
     """Create a blank wristband image."""
-    with exit_on_error():
-        if file.exists():
-            raise BadImage(f"{file} already exists: choose another file for the new wristband")
-        save_image(file, blank_image(_parse_serial(serial), Chip(chip)))
+    if file.exists():
+        raise BadImage(f"{file} already exists: choose another file for the new wristband")
+    save_image(file, blank_image(_parse_serial(serial), Chip(chip)))
 
 
 @wristband.command()
@@ -113,12 +110,11 @@ def show(file: Path, as_phone: bool, as_json: bool) -> None:
     Signatures and MACs are not verified. Amounts are in minor currency units. This looks inside the emulated chip,
     so it also shows the records of a keyed wristband, which a phone cannot read.
     """
-    with exit_on_error():
-        image = load_image(file)
-        if as_phone:
-            from reader.chips.phone import require_readable  # noqa: PLC0415 - nfcpy is slow to import
+    image = load_image(file)
+    if as_phone:
+        from reader.chips.phone import require_readable  # noqa: PLC0415 - nfcpy is slow to import
 
-            require_readable(image)
+        require_readable(image)
     slots = [
         None
         if record is None
@@ -163,10 +159,9 @@ def clone(source: Path, target: Path, with_keys: bool) -> None:
 
     A keyed wristband's keys cannot be copied. Its clone is an unkeyed chip with the records that a sniffer would see.
     """
-    with exit_on_error():
-        image = load_image(source)
-        loses_keys = image.is_keyed and not with_keys
-        save_image(target, replace(image, state=FACTORY_STATE, history=()) if loses_keys else image)
+    image = load_image(source)
+    loses_keys = image.is_keyed and not with_keys
+    save_image(target, replace(image, state=FACTORY_STATE, history=()) if loses_keys else image)
     if loses_keys:
         click.echo(f"{source} is keyed: the clone has its uid and records, but not its keys.")
 
@@ -177,11 +172,10 @@ def clone(source: Path, target: Path, with_keys: bool) -> None:
 @_WITH_KEYS
 def rollback(file: Path, seq: int, with_keys: bool) -> None:
     """Restore an earlier state of a wristband, simulating a rollback attack."""
-    with exit_on_error():
-        image = load_image(file)
-        if image.is_keyed and not with_keys:
-            raise BadImage(f"{file} is keyed, so a phone cannot roll it back: add --with-keys to simulate stolen keys")
-        save_image(file, image.rolled_back(seq))
+    image = load_image(file)
+    if image.is_keyed and not with_keys:
+        raise BadImage(f"{file} is keyed, so a phone cannot roll it back: add --with-keys to simulate stolen keys")
+    save_image(file, image.rolled_back(seq))
 
 
 @wristband.command()
@@ -190,8 +184,7 @@ def erase(file: Path) -> None:
     """Erase a wristband's records as a phone would, without a key or password."""
     from reader.chips.phone import erased  # noqa: PLC0415 - nfcpy is slow to import
 
-    with exit_on_error():
-        save_image(file, erased(load_image(file)))
+    save_image(file, erased(load_image(file)))
 
 
 @wristband.command("times")

@@ -13,7 +13,7 @@ from typing import Final
 
 import click
 
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
@@ -37,8 +37,7 @@ def run(options: ProgramOptions) -> None:
     It syncs with the devices that it can reach, in any zone. To rehearse on one network, start it and the readers with
     --separate-zones.
     """
-    with exit_on_error():
-        run_program(replace(options, program="courier"), _command_loop, role=Role.COURIER)
+    run_program(replace(options, program="courier"), _command_loop, role=Role.COURIER)
 
 
 PREFLIGHT: Final = Preflight(run, partial(check_device_program, role=Role.COURIER))
@@ -55,10 +54,9 @@ def poster_command(settings: Path, out: Path, texts: str) -> None:
     """
     from mesh.payments.courier.poster import render_poster  # noqa: PLC0415
 
-    with exit_on_error():
-        text = read_text_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings")
-        poster = render_poster(text, load_catalogue(texts), texts if texts in LANGUAGES else "")
-        write_new_file(out, poster.encode("utf-8"))
+    text = read_text_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings")
+    poster = render_poster(text, load_catalogue(texts), texts if texts in LANGUAGES else "")
+    write_new_file(out, poster.encode("utf-8"))
     echo(f"Wrote {out}. Print it and put it up at every bar.")
 
 

@@ -10,7 +10,7 @@ import click
 from mesh.commands.device_load import load_command
 from mesh.commands.history import history_command
 from mesh.commands.options import DIRECTORY, FILE, dir_option, existing_dir_option, signer_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.commands.settings import settings_command
 from mesh.core.certificate import parse_venue_root
 from mesh.core.device_name import plain_name
@@ -52,10 +52,9 @@ def request(directory: Path, name: str, signer: str | None) -> None:
     Private keys never leave the device directory, or the token if --signer is given. The request is not secret. Take it
     to the venue office and pass it to 'tapmesh venue enrol --request'.
     """
-    with exit_on_error():
-        enrolment_request = make_device(
-            directory, plain_name(name), token=None if signer is None else parse_token_uri(signer)
-        )
+    enrolment_request = make_device(
+        directory, plain_name(name), token=None if signer is None else parse_token_uri(signer)
+    )
     echo(f"Generated keys for {enrolment_request.name!r}: fingerprint {enrolment_request.fingerprint}")
     echo(f"Take {directory / REQUEST_FILE} to the venue office, and check that it shows the same fingerprint.")
 
@@ -68,9 +67,8 @@ def accept(answer: Path, directory: Path) -> None:
 
     Compare the printed venue fingerprint with the office's: this file decides which venue the device trusts.
     """
-    with exit_on_error():
-        data = read_file(answer, bytes_max=ENROLMENT_BYTES_MAX, meaning="the enrolment response")
-        accepted, entries = accept_response(directory, data)
+    data = read_file(answer, bytes_max=ENROLMENT_BYTES_MAX, meaning="the enrolment response")
+    accepted, entries = accept_response(directory, data)
     echo(f"Enrolled: {describe_device(accepted.certificate)}")
     echo(f"Venue fingerprint {accepted.root.fingerprint}; imported {format_entries(entries)}.")
 
@@ -79,8 +77,7 @@ def accept(answer: Path, directory: Path) -> None:
 @dir_option
 def show(directory: Path) -> None:
     """Show this device's name, roles and fingerprints."""
-    with exit_on_error():
-        identity = load_identity(directory)
+    identity = load_identity(directory)
     echo(describe_device(identity.certificate))
     echo(f"Venue fingerprint {identity.root.fingerprint}")
 
@@ -100,9 +97,8 @@ def set_aside(directory: Path) -> None:
     The damaged file is renamed, never deleted. An intact file is left alone, as is own.db, which stores this device's
     own sales.
     """
-    with exit_on_error():
-        root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
-        result = quarantine_replica(directory, root)
+    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
+    result = quarantine_replica(directory, root)
     entries, logs = format_count(result.salvaged.entries, "entry", "entries"), format_count(result.salvaged.logs, "log")
     echo(f"Recovered {entries} of {logs} into a new replica.db. Other devices will send the rest.")
     echo("Restart this device to resume selling.")

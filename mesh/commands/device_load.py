@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.options import DIRECTORY
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.progress import progress_bar
 from mesh.commands.running import run_interruptible
 from mesh.commands.unpublished import office_command, report_unpublished
@@ -50,14 +50,13 @@ def load_command(starter: Path, directory: Path) -> None:
     A revoked device's entries stay untrusted until a manager moves its cutoff, so load those at the office. A bundle
     comes from 'tapmesh venue starter', and contains current limits, revocations and device certificates.
     """
-    with exit_on_error():
-        receiver = load_identity(_device_directory(directory))
-        if os.path.isdir(starter) or is_database(starter):  # noqa: PTH112 - `Path.is_dir` raises without permission
-            _load_files(_find_files(_device_directory(starter)), receiver)
-        elif entries := _load_bundle(starter, receiver):
-            echo(f"Imported {format_entries(entries, 'new')}.")
-        else:
-            echo("Nothing new: this device is up to date.")
+    receiver = load_identity(_device_directory(directory))
+    if os.path.isdir(starter) or is_database(starter):  # noqa: PTH112 - `Path.is_dir` raises without permission
+        _load_files(_find_files(_device_directory(starter)), receiver)
+    elif entries := _load_bundle(starter, receiver):
+        echo(f"Imported {format_entries(entries, 'new')}.")
+    else:
+        echo("Nothing new: this device is up to date.")
 
 
 def _device_directory(path: Path) -> Path:

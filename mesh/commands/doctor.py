@@ -14,7 +14,7 @@ import click
 from mesh.commands.doctor_programs import check_programs, parse_invocation, select_programs
 from mesh.commands.inspection import print_json
 from mesh.commands.options import dir_option
-from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo, exit_on_error
+from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo
 from mesh.payments.doctor import device
 from mesh.payments.doctor.checks import NOT_READY, READY, Diagnosis, DoctorCheck, ExaminedDevice, Severity, is_ready
 from mesh.payments.doctor.network import check_network
@@ -48,7 +48,6 @@ _BUILT_IN_CHECKS: Final[tuple[DoctorCheck, ...]] = (
 @click.option("--json", "in_json", is_flag=True, help="Print one JSON object.")
 @click.argument("command", nargs=-1, metavar="[-- PROGRAM [OPTIONS]]")
 @click.pass_context
-@exit_on_error()
 def doctor(
     context: click.Context,
     directory: Path,

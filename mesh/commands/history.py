@@ -13,7 +13,7 @@ import click
 
 from mesh.commands.inspection import raise_if_damaged
 from mesh.commands.options import EXISTING_DIRECTORY
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.core.text import format_count
 from mesh.payments.entries.definition import DisplayValue as Field
 from mesh.payments.formatting.labels import format_time, money_format, total_label
@@ -49,13 +49,12 @@ def history_command(directory: Path, name: str | None, as_json: bool) -> None:
       tapmesh device history --dir /var/lib/tapmesh/bar-b
       tapmesh device history --dir ./event/manager --of "Bar B"
     """
-    with exit_on_error():
-        history = recover_history(directory, name)
-        if as_json:
-            echo(json.dumps(_history_fields(history)))
-        else:
-            echo_lines(history_lines(history))
-        raise_if_damaged(history.problems)
+    history = recover_history(directory, name)
+    if as_json:
+        echo(json.dumps(_history_fields(history)))
+    else:
+        echo_lines(history_lines(history))
+    raise_if_damaged(history.problems)
 
 
 def history_lines(history: LostDeviceHistory) -> list[str]:

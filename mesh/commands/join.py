@@ -10,7 +10,7 @@ from typing import Final
 import click
 
 from mesh.commands.options import DIRECTORY, interface_option, signer_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.commands.running import run_interruptible
 from mesh.core.kinds import Role
 from mesh.payments.formats.join_code import parse_code
@@ -52,13 +52,12 @@ def join(
       tapmesh join 6APD5-JFDCC-90NR6-D7GJ1-358BN
       tapmesh join 6apd5jfdcc90nr6d7gj1358bn --dir /var/lib/tapmesh/bar-a --at 192.0.2.10:7401
     """
-    with exit_on_error():
-        parsed = parse_code(" ".join(code))
-        token = None if signer is None else parse_token_uri(signer)
-        report_progress = partial(click.echo, err=True)
-        joined = run_interruptible(
-            partial(join_venue, parsed, directory, at=at, interface=interface, report=report_progress, token=token)
-        )
+    parsed = parse_code(" ".join(code))
+    token = None if signer is None else parse_token_uri(signer)
+    report_progress = partial(click.echo, err=True)
+    joined = run_interruptible(
+        partial(join_venue, parsed, directory, at=at, interface=interface, report=report_progress, token=token)
+    )
     _print_join_result(joined, directory)
 
 

@@ -19,7 +19,6 @@ from mesh.commands.inspection import (
     resolve_device_directory,
 )
 from mesh.commands.latency_plot import latency_plot
-from mesh.commands.output import exit_on_error
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
 from mesh.errors import LocalError
@@ -72,7 +71,7 @@ def latency(query: str | None, place: Path | None, directory: Path | None, follo
       tapmesh latency /var/lib/tapmesh/bar-a --reader "Bar B"
       tapmesh latency ./gateway --follow
     """
-    with exit_on_error(), suppress(KeyboardInterrupt):
+    with suppress(KeyboardInterrupt):
         for report in _poll_reports(resolve_device_directory(place, directory), follow=follow):
             _print_report(report, query, as_json=as_json, follow=follow)
 

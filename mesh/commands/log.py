@@ -11,7 +11,7 @@ import click
 
 from mesh.commands.inspection import raise_if_damaged
 from mesh.commands.options import FILE, existing_dir_option
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.core.chain import Genesis, parse_genesis, split_batch
@@ -51,19 +51,18 @@ def log() -> None:
 @_JSON
 def ls(directory: Path, as_json: bool) -> None:
     """List the logs stored on a device, its own first."""
-    with exit_on_error():
-        require_store(directory)
-        (logs, trust), damage = read_surviving(
-            directory, lambda stores: (list(_list_logs(stores)), StoredState.of_closes(stores).views.trust)
-        )
-        for listed in logs:
-            log_trust = trust.log_trust(listed.stored.log_id)
-            fields = _log_fields(listed, log_trust.contested_from) | _trust_fields(log_trust)
-            line = _log_line(listed, log_trust.contested_from) + _trust_text(log_trust)
-            echo(json.dumps(fields) if as_json else line)
-        if not as_json:
-            echo(f"{len(logs)} logs, {sum(listed.stored.entries for listed in logs)} entries")
-        raise_if_damaged(damage)
+    require_store(directory)
+    (logs, trust), damage = read_surviving(
+        directory, lambda stores: (list(_list_logs(stores)), StoredState.of_closes(stores).views.trust)
+    )
+    for listed in logs:
+        log_trust = trust.log_trust(listed.stored.log_id)
+        fields = _log_fields(listed, log_trust.contested_from) | _trust_fields(log_trust)
+        line = _log_line(listed, log_trust.contested_from) + _trust_text(log_trust)
+        echo(json.dumps(fields) if as_json else line)
+    if not as_json:
+        echo(f"{len(logs)} logs, {sum(listed.stored.entries for listed in logs)} entries")
+    raise_if_damaged(damage)
 
 
 @log.command()
@@ -90,24 +89,23 @@ def show(log_id: str, directory: Path, first_seq: int, last_seq: int | None, as_
         ]
         return stores.root, selected, entries
 
-    with exit_on_error():
-        require_store(directory)
-        (root, selected, entries), damage = read_surviving(directory, read)
-        if not (as_json or raw):
-            echo(_log_line(selected, None))
-        for branch, seq, data in entries:
-            position = f"{seq}" if branch == 0 else f"{seq} (branch {branch})"
-            try:
-                entry = decode_entry(data)
-            except PeerError as error:
-                damage.append(f"the entry at seq {seq} cannot be read: {error}")
-                fields = {"branch": branch, "seq": seq, "problem": str(error), "bytes": data.hex()}
-                text = json.dumps(fields) if as_json else f"{position}  CANNOT BE READ: {error}\n    {data.hex()}"
-            else:
-                shown = entry_fields(entry, root)
-                text = json.dumps({"branch": branch, **shown}) if as_json else _entry_lines(position, entry, shown)
-            echo(data.hex() if raw else text)
-        raise_if_damaged(damage)
+    require_store(directory)
+    (root, selected, entries), damage = read_surviving(directory, read)
+    if not (as_json or raw):
+        echo(_log_line(selected, None))
+    for branch, seq, data in entries:
+        position = f"{seq}" if branch == 0 else f"{seq} (branch {branch})"
+        try:
+            entry = decode_entry(data)
+        except PeerError as error:
+            damage.append(f"the entry at seq {seq} cannot be read: {error}")
+            fields = {"branch": branch, "seq": seq, "problem": str(error), "bytes": data.hex()}
+            text = json.dumps(fields) if as_json else f"{position}  CANNOT BE READ: {error}\n    {data.hex()}"
+        else:
+            shown = entry_fields(entry, root)
+            text = json.dumps({"branch": branch, **shown}) if as_json else _entry_lines(position, entry, shown)
+        echo(data.hex() if raw else text)
+    raise_if_damaged(damage)
 
 
 @log.command()
@@ -134,16 +132,15 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
       tapmesh log verify ./bar-a --root venue.pem
       tapmesh log verify /media/stick/replica.db --root venue.pem --all
     """
-    with exit_on_error():
-        root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-        with progress_bar("verifying", enabled=not as_json) as on_progress:
-            report = verify_store(path, root, on_progress)
-        findings = report.findings if show_all or as_json else report.findings[:1]
-        for finding in findings:
-            echo(json.dumps(_finding_fields(finding)) if as_json else _finding_line(finding))
-        if as_json:
-            echo(json.dumps(_verdict_fields(report)))
-        _raise_for_findings(report)
+    root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
+    with progress_bar("verifying", enabled=not as_json) as on_progress:
+        report = verify_store(path, root, on_progress)
+    findings = report.findings if show_all or as_json else report.findings[:1]
+    for finding in findings:
+        echo(json.dumps(_finding_fields(finding)) if as_json else _finding_line(finding))
+    if as_json:
+        echo(json.dumps(_verdict_fields(report)))
+    _raise_for_findings(report)
     if not as_json:
         echo(f"{report.entries} entries of {report.logs} logs verified: every signature, role and hash link is valid")
 

@@ -9,7 +9,7 @@ from typing import Final
 import click
 
 from mesh.commands.inspection import print_json, raise_if_damaged
-from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.output import echo_lines
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
 from mesh.payments.formatting.night import night_lines
 from mesh.payments.service.night import read_night
@@ -46,16 +46,14 @@ def show(context: click.Context, request: ReportRequest, wait: int, closing: boo
     """
     freeze_loaded_objects()
     closing = closing or wait > 0 or request.path.is_file()
-    with exit_on_error():
-        report = _read_archive(request) if request.path.is_file() else _wait_for(request, wait, closing=closing)
+    report = _read_archive(request) if request.path.is_file() else _wait_for(request, wait, closing=closing)
     if as_json:
         print_json(asdict(report))
     else:
         echo_lines(night_lines(report))
         if not (closing or report.is_complete):
             echo_lines(["", "For all steps that close the night, add --closing."])
-    with exit_on_error():
-        raise_if_damaged(_damage(report))
+    raise_if_damaged(_damage(report))
     context.exit(0 if report.is_complete else EXIT_INCOMPLETE)
 
 

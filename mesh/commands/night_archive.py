@@ -11,7 +11,7 @@ import click
 
 from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import FILE
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
 from mesh.payments.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
@@ -55,23 +55,22 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
       tapmesh night close --dir ./gateway --incomplete
       tapmesh night close --dir ./gateway --night 1
     """
-    with exit_on_error():
-        path = resolve_device_directory(place, directory)
-        if (path / MANAGER_DIRECTORY).is_dir():
-            path /= MANAGER_DIRECTORY
-        with open_holdings(path) as holdings:
-            freeze_loaded_objects()
-            number = number or _choose_night(holdings, find_nights(holdings.views))
-            with _listing_what_is_missing(path), progress_bar("archiving") as on_progress:
-                archived = archive_night(
-                    path,
-                    holdings,
-                    number,
-                    lambda name: out or Path(name),
-                    night_lines,
-                    allow_incomplete=incomplete,
-                    on_progress=on_progress,
-                )
+    path = resolve_device_directory(place, directory)
+    if (path / MANAGER_DIRECTORY).is_dir():
+        path /= MANAGER_DIRECTORY
+    with open_holdings(path) as holdings:
+        freeze_loaded_objects()
+        number = number or _choose_night(holdings, find_nights(holdings.views))
+        with _listing_what_is_missing(path), progress_bar("archiving") as on_progress:
+            archived = archive_night(
+                path,
+                holdings,
+                number,
+                lambda name: out or Path(name),
+                night_lines,
+                allow_incomplete=incomplete,
+                on_progress=on_progress,
+            )
     night = archived.night
     echo_lines(_written_lines(archived.path, archived.checked, night))
     if not archived.is_published:
@@ -145,11 +144,10 @@ def verify(file: Path, root_file: Path, as_json: bool) -> None:
     Example:
       tapmesh night verify night-1.zip --root venue.pem
     """
-    with exit_on_error():
-        root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-        freeze_loaded_objects()
-        with progress_bar("verifying", enabled=not as_json) as on_progress:
-            checked = verify_archive(file, root, on_progress)
+    root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
+    freeze_loaded_objects()
+    with progress_bar("verifying", enabled=not as_json) as on_progress:
+        checked = verify_archive(file, root, on_progress)
     signer, report = checked.signer, checked.report
     if as_json:
         summary = {"signer": signer.name, "serial": str(signer.serial), "missing": list(missing_lines(report))}

@@ -6,7 +6,6 @@ from typing import Final
 
 import click
 
-from mesh.commands.output import exit_on_error
 from mesh.payments.service.notice_text import device_name
 from mesh.payments.service.preflight import Preflight, check_device_program
 from mesh.payments.service.program import Program, ProgramOptions, device_options, run_program
@@ -26,8 +25,7 @@ def run(options: ProgramOptions) -> None:
 
     Commands on standard input: status, quit.
     """
-    with exit_on_error():
-        run_program(options, _handle_commands)
+    run_program(options, _handle_commands)
 
 
 PREFLIGHT: Final = Preflight(run, check_device_program)

@@ -12,7 +12,7 @@ import click
 
 from mesh.commands.inspection import print_json, raise_if_damaged
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
-from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.output import echo, echo_lines
 from mesh.commands.report_source import ReportRequest, open_source, source_options
 from mesh.core.kinds import Role
 from mesh.core.text import display_width
@@ -86,22 +86,21 @@ def report(
     """
     if request.night is not None and number is not None:
         raise click.UsageError("--z and --night cannot be combined: a Z report is always shown in full.")
-    with exit_on_error():
-        check_csv_outputs(to_csv, decimal_comma=decimal_comma)
-        (logs, scope, finality), damage = _read(request, name)
-        if as_json:
-            for journal in logs.journals:
-                _print_json(journal, logs, scope, finality)
-        else:
-            # A signed Z report is final, and is checked against its entries.
-            echo_lines(join_sections(*_report_sections(logs, scope, number), () if number else finality.lines()))
-        if to_csv is not None:
-            rows = finality.mark_rows(scope.mark_rows(_csv_rows(logs)))
-            write_new_file(to_csv, encode_csv(rows, decimal_comma=decimal_comma))
-            if not as_json:
-                echo(f"CSV written to {to_csv}")
-        raise_if_damaged(damage)
-        _raise_if_inconsistent(logs)
+    check_csv_outputs(to_csv, decimal_comma=decimal_comma)
+    (logs, scope, finality), damage = _read(request, name)
+    if as_json:
+        for journal in logs.journals:
+            _print_json(journal, logs, scope, finality)
+    else:
+        # A signed Z report is final, and is checked against its entries.
+        echo_lines(join_sections(*_report_sections(logs, scope, number), () if number else finality.lines()))
+    if to_csv is not None:
+        rows = finality.mark_rows(scope.mark_rows(_csv_rows(logs)))
+        write_new_file(to_csv, encode_csv(rows, decimal_comma=decimal_comma))
+        if not as_json:
+            echo(f"CSV written to {to_csv}")
+    raise_if_damaged(damage)
+    _raise_if_inconsistent(logs)
 
 
 def _read(request: ReportRequest, name: str | None) -> tuple[tuple[RegisterJournals, Scope, Finality], list[str]]:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import click
 
 from mesh.commands.inspection import resolve_device_directory
-from mesh.commands.output import exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
 from mesh.payments.formatting.labels import format_local_minute
@@ -56,8 +55,7 @@ def source_options(command: Callable[..., None]) -> Callable[..., None]:
     def with_request(
         place: Path | None, directory: Path | None, root_file: Path | None, night: NightChoice | None, **others: object
     ) -> None:
-        with exit_on_error():
-            request = ReportRequest(_resolve_source(place, directory, root_file), root_file, night)
+        request = ReportRequest(_resolve_source(place, directory, root_file), root_file, night)
         command(request=request, **others)
 
     path = click.Path(path_type=Path)

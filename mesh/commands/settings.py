@@ -86,10 +86,9 @@ def settings_command(directory: Path, in_json: bool) -> None:
     # Every command imports this module.
     from mesh.payments.doctor.settings import default_zone, invalid_settings  # noqa: PLC0415
 
-    with exit_on_error():
-        loaded = settings.read_settings(directory)
-        problems = invalid_settings(directory, loaded)
-        zone = default_zone(directory) if loaded.value("zone") is None else None
+    loaded = settings.read_settings(directory)
+    problems = invalid_settings(directory, loaded)
+    zone = default_zone(directory) if loaded.value("zone") is None else None
     rows = [
         (spec, zone, "venue configuration") if zone and spec.key == "zone" else (spec, *_resolve(spec, loaded))
         for spec in settings.SETTING_SPECS

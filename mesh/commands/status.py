@@ -16,7 +16,6 @@ from mesh.commands.inspection import (
     raise_if_damaged,
     resolve_device_directory,
 )
-from mesh.commands.output import exit_on_error
 from mesh.payments.doctor.checks import ExaminedDevice
 from mesh.payments.service.status import status_on_disk
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
@@ -45,19 +44,18 @@ def status(context: click.Context, place: Path | None, directory: Path | None, f
       tapmesh status --dir ./bar-a --follow
       tapmesh status ./courier --json
     """
-    with exit_on_error():
-        path = resolve_device_directory(place, directory)
-        try:
-            for document in _poll_status(path, follow=follow):
-                _print_status(document, as_json=as_json, follow=follow)
-            return
-        except NotRunning:
-            _require_unused(path)
-            stored: StatusDocument = status_on_disk(path, unix_ms())
-            _print_status(stored, as_json=as_json, follow=False)
-            raise_if_damaged([warning["text"] for warning in stored["warnings"] if warning["code"] == DAMAGE_CODE])
-        except KeyboardInterrupt:
-            return
+    path = resolve_device_directory(place, directory)
+    try:
+        for document in _poll_status(path, follow=follow):
+            _print_status(document, as_json=as_json, follow=follow)
+        return
+    except NotRunning:
+        _require_unused(path)
+        stored: StatusDocument = status_on_disk(path, unix_ms())
+        _print_status(stored, as_json=as_json, follow=False)
+        raise_if_damaged([warning["text"] for warning in stored["warnings"] if warning["code"] == DAMAGE_CODE])
+    except KeyboardInterrupt:
+        return
     context.exit(EXIT_NOT_RUNNING)
 
 

@@ -13,7 +13,6 @@ import click
 import trio
 
 from mesh.commands.inspection import resolve_device_directory
-from mesh.commands.output import exit_on_error
 from mesh.dashboard.feed import ReportFeed
 from mesh.dashboard.metrics import monitor_feed
 from mesh.dashboard.server import TOKEN_FILE, DashboardEndpoint, DashboardServer, open_endpoint
@@ -58,13 +57,12 @@ def dashboard(
       tapmesh dashboard /var/lib/tapmesh/gateway
       tapmesh dashboard --dir ./gateway --listen 192.0.2.7:7490
     """
-    with exit_on_error():
-        path = resolve_device_directory(place, directory)
-        read_device_certificates(path)  # Reject any other directory before writing a token into it.
-        queue_standard_output(as_json=as_json)
-        freeze_loaded_objects()
-        os.nice(NICENESS)
-        trio.run(_serve, path, address, metrics, Output(as_json))
+    path = resolve_device_directory(place, directory)
+    read_device_certificates(path)  # Reject any other directory before writing a token into it.
+    queue_standard_output(as_json=as_json)
+    freeze_loaded_objects()
+    os.nice(NICENESS)
+    trio.run(_serve, path, address, metrics, Output(as_json))
 
 
 async def _serve(directory: Path, address: Endpoint, metrics: Endpoint | None, output: Output) -> None:

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from mesh.commands.output import EXIT_LOCAL, echo, exit_on_error
+from mesh.commands.output import EXIT_LOCAL, echo
 from mesh.limits import ZONE_CHARS_MAX
 from mesh.payments.formats.join_code import parse_code
 from mesh.payments.service.program import EndpointType
@@ -113,12 +113,11 @@ def setup(machine: Machine, /, code: tuple[str, ...], at: Endpoint | None, nfc: 
         options["disconnect_wifi"],
     )
     profile = Profile(options["network_settings"]) if options["network_settings"] else None
-    with exit_on_error():
-        if (printer := changes.get("printer")) is not None:
-            Printer(printer)  # Checks the address.
-        parsed = parse_code(" ".join(code)) if code else None
-        request = SetupRequest(parsed, at, changes, nfc == _AUTO, options["kiosk"], wifi, profile)
-        is_ready = set_up(machine, request)
+    if (printer := changes.get("printer")) is not None:
+        Printer(printer)  # Checks the address.
+    parsed = parse_code(" ".join(code)) if code else None
+    request = SetupRequest(parsed, at, changes, nfc == _AUTO, options["kiosk"], wifi, profile)
+    is_ready = set_up(machine, request)
     if not is_ready:
         raise click.exceptions.Exit(EXIT_LOCAL)
 
@@ -141,8 +140,7 @@ def guest_page(machine: Machine, settings: Path, domain: str | None, ledger: str
     """
     from reader.board.guest_page import set_up  # noqa: PLC0415 - keeps --help fast
 
-    with exit_on_error():
-        set_up(machine, settings, domain and domain.lower(), ledger)
+    set_up(machine, settings, domain and domain.lower(), ledger)
 
 
 @board.command()
@@ -162,8 +160,7 @@ def retire(machine: Machine, *, with_ledger: bool, force: bool) -> None:
     """
     from reader.board.retire import retire as retire_board  # noqa: PLC0415 - keeps --help fast
 
-    with exit_on_error():
-        retire_board(machine, with_ledger=with_ledger, force=force)
+    retire_board(machine, with_ledger=with_ledger, force=force)
 
 
 @board.command()
@@ -179,5 +176,4 @@ def repair(machine: Machine) -> None:
     """
     from reader.board.repair import repair as repair_board  # noqa: PLC0415 - keeps --help fast
 
-    with exit_on_error():
-        repair_board(machine)
+    repair_board(machine)

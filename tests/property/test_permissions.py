@@ -9,7 +9,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from mesh.commands.report import report as report_command
+from mesh.cli import main
 from mesh.core.kinds import Lane
 from mesh.payments.entries.giveaway import GiveawayReason
 from mesh.payments.service.night import read_night
@@ -175,7 +175,7 @@ def test_limit_follows_the_cashier_through_registers_shifts_and_restarts_until_t
             "Credit without a reason EUR 5.00; On the house EUR 1.02. Bert approved EUR 1.02."
         ),
     ]
-    printed = " ".join(CliRunner().invoke(report_command, [str(office), "--of=Bar A", "--night=1"]).output.split())
+    printed = " ".join(CliRunner().invoke(main, ["report", str(office), "--of=Bar A", "--night=1"]).output.split())
     assert "Anna On the house 1 1.02 1.02 by Bert Anna Cash out 1 400.00 400.00 by Bert Total 416.02" in printed
     assert totals(second) == {("Anna", "goodwill"): (2000, 0)} and not warnings(second)
 

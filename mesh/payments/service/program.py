@@ -5,8 +5,7 @@ A command takes its options from :func:`device_options` and hands them to :func:
     @command.command()
     @device_options
     def run(options: ProgramOptions) -> None:
-        with errors_shown():
-            run_program(options, body)
+        run_program(options, body)
 
     async def body(program: Program) -> None:      # runs until it returns, a signal comes, or the disk fails
         async for line in program.typed:

@@ -13,9 +13,9 @@ from threading import Thread
 import trio
 from click.testing import CliRunner
 
+from mesh.cli import main
 from mesh.office.join_server import JoinServerOptions, serve_joins
 from mesh.shell.net.network import Endpoint
-from reader.board.cli import board
 from reader.board.machine import Machine
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.joining import LOOPBACK, OpenOffice, RecordedOutput, make_event
@@ -54,7 +54,7 @@ class FakeBoard(Machine):
     def tapmesh(self, *arguments, code=0):
         """Run `tapmesh board`, and return all its output."""
         self.lines.clear()
-        result = CliRunner().invoke(board, list(map(str, arguments)), obj=self, catch_exceptions=False)
+        result = CliRunner().invoke(main, ["board", *map(str, arguments)], obj=self, catch_exceptions=False)
         output = "".join(f"{line}\n" for line in self.lines) + result.output
         assert result.exit_code == code, output
         return output

@@ -12,10 +12,10 @@ from dataclasses import replace
 import pytest
 from click.testing import CliRunner
 
+from mesh.cli import main
 from mesh.payments.entries.packed_record import derive_chip_password, expand
 from mesh.payments.entries.wristband_record import NO_PARENT, WristbandRecord
 from mesh.payments.formats.wristband_id import card_id
-from reader import cli
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
 from reader.chips.link import ChipLink, open_driver
@@ -87,7 +87,8 @@ def run(tmp_path, monkeypatch):
     def run(bench, *options):
         monkeypatch.setattr(procedure, "open_hardware", lambda path: bench)
         (path := tmp_path / "report.json").unlink(missing_ok=True)
-        result = CliRunner().invoke(cli.reader, ["hardware-test", "--report", path, *options], catch_exceptions=False)
+        arguments = ["reader", "hardware-test", "--report", str(path), *options]
+        result = CliRunner().invoke(main, arguments, catch_exceptions=False)
         return result.exit_code, result.output, json.loads(path.read_text())
 
     return run

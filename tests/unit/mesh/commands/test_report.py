@@ -5,7 +5,7 @@ import csv
 import pytest
 from click.testing import CliRunner
 
-from mesh.commands.report import report
+from mesh.cli import main
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS
 from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
@@ -25,7 +25,7 @@ def test_payment_method_appears_in_the_table_and_the_csv(tmp_path, method):
     directory = bar.device.write_directory(tmp_path / "bar")
     store_logs(directory, office, bar)
 
-    result = CliRunner().invoke(report, [str(directory), "--csv", str(tmp_path / "sales.csv")])
+    result = CliRunner().invoke(main, ["report", str(directory), "--csv", str(tmp_path / "sales.csv")])
     assert result.exit_code == 0, result.output
     headings, day = result.stdout.lower().splitlines()[4:6]
     assert day[: headings.index(label) + len(label)].endswith(" 6.50"), "columns are right-aligned"

@@ -18,9 +18,9 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.payments.doctor.checks import Severity
-from reader import cli
 from reader.card import BLANK_SLOT
 from reader.chips import opening
 from reader.chips.image import blank_image
@@ -100,7 +100,7 @@ def test_failed_start_releases_the_nfc_reader(board, monkeypatch, tmp_path):
     monkeypatch.setattr(
         "reader.program.run.run_program", lambda options, body, prepare, output: trio.run(prepare, None, None)
     )
-    result = CliRunner().invoke(cli.reader, ["run", "--dir", str(tmp_path), "--device", PATH])
+    result = CliRunner().invoke(main, ["reader", "run", "--dir", str(tmp_path), "--device", PATH])
     assert "not there yet" in result.output and speeds == [SPEEDS[7]]
     assert (board.speed, board.is_open) == (FIRST_BAUD, False)
 
@@ -108,7 +108,7 @@ def test_failed_start_releases_the_nfc_reader(board, monkeypatch, tmp_path):
 @pytest.mark.parametrize("command", ["run", "warm"])
 def test_device_directory_is_checked_before_the_nfc_reader_is_opened(board, tmp_path, command):
     """A duplicate process must fail on the directory lock without disturbing the running one's NFC reader."""
-    result = CliRunner().invoke(cli.reader, [command, "--dir", str(tmp_path / "nope"), "--device", PATH])
+    result = CliRunner().invoke(main, ["reader", command, "--dir", str(tmp_path / "nope"), "--device", PATH])
     assert result.exit_code == 2 and str(tmp_path / "nope") in result.output
     assert not board.is_open
 
@@ -116,7 +116,7 @@ def test_device_directory_is_checked_before_the_nfc_reader_is_opened(board, tmp_
 def test_unreadable_directory_error_names_its_owner(tmp_path, monkeypatch):
     """A device that joined as root and runs as the user tapmesh."""
     monkeypatch.setattr(os, "access", lambda path, mode: False)
-    result = CliRunner().invoke(cli.reader, ["warm", "--dir", str(tmp_path)])
+    result = CliRunner().invoke(main, ["reader", "warm", "--dir", str(tmp_path)])
     output = " ".join(result.output.split())
     assert result.exit_code == 2 and f"belongs to {tmp_path.owner()}" in output and f" {tmp_path}'. Nothing" in output
 

@@ -5,18 +5,18 @@ import json
 import pytest
 from click.testing import CliRunner
 
+from mesh.cli import main
 from mesh.core.codec import encode
 from mesh.core.kinds import Operation
 from reader.chips.hidden_state import FACTORY_STATE, StoredKey
 from reader.chips.image import BadImage, blank_image, load_image, save_image
 from reader.chips.profile import ChipObstacle
 from reader.chips.timing import Chip
-from reader.cli_wristband import wristband
 from tests.support.hardware.chips import Band
 
 
 def run(*arguments):
-    return CliRunner().invoke(wristband, [str(argument) for argument in arguments])
+    return CliRunner().invoke(main, ["wristband", *map(str, arguments)])
 
 
 def used(path, chip, *, is_keyed=False):

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 from click.testing import CliRunner
 
-from mesh.commands.log import log as log_command
+from mesh.cli import main
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.receipt_print import PrintBody
@@ -160,6 +160,6 @@ async def test_returned_end_of_a_log_is_no_fork(bar, tmp_path):
         following = await bar.device.append(Lane.MONEY, Kind.SALE, sale(bar.recovery.receipt_floor() + 1))
         genesis = bar.device.node.frontier.logs[following.log_id].genesis
         assert [(head.log_id, head.seq) for head in genesis.known_heads] == [(lost.log_id, 2)]
-    result = CliRunner().invoke(log_command, ["verify", str(bar.directory), "--root", str(bar.directory / ROOT_FILE)])
+    result = CliRunner().invoke(main, ["log", "verify", str(bar.directory), "--root", str(bar.directory / ROOT_FILE)])
     assert result.exit_code == 0, result.output
     assert not any(stored.forks for stored in inspect_directory(bar.directory).logs())

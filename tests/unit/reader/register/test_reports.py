@@ -7,7 +7,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from mesh.commands.report import report
+from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.payments.entries.giveaway import Giveaway
 from mesh.payments.entries.till import TillAction
@@ -57,7 +57,7 @@ async def test_count_prints_the_z_report_and_any_z_report_can_be_printed_again(b
             assert not reply.panel.sheet and "is being printed" in reply.text
             assert amounts(await bar.paper()) == amounts(original)
         assert await bar.prints() == [], "a report is not a receipt"
-    on_screen = CliRunner().invoke(report, [str(bar.directory), "--z", "1"]).output
+    on_screen = CliRunner().invoke(main, ["report", str(bar.directory), "--z", "1"]).output
     assert amounts(on_screen.partition("by product")[0]) == amounts(first)
 
 

@@ -11,7 +11,8 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from mesh.commands.status import EXIT_NOT_RUNNING, status
+from mesh.cli import main
+from mesh.commands.status import EXIT_NOT_RUNNING
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
@@ -379,7 +380,7 @@ def test_device_without_peers_is_not_called_up_to_date():
 
 
 def run_status(*arguments):
-    result = CliRunner().invoke(status, [str(argument) for argument in arguments])
+    result = CliRunner().invoke(main, ["status", *map(str, arguments)])
     return result.exit_code, " ".join(result.output.split())
 
 

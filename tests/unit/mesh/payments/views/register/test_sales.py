@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from mesh.commands.report import report
+from mesh.cli import main
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
@@ -160,7 +160,7 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
     assert journal.missing == missing
     assert [item.ties_out for item in journal.days] == [not missing]
     assert journal.days[0].day.sold_minor == 400 - 100 * missing
-    result = CliRunner().invoke(report, [str(directory), "--of", "Bar A"])
+    result = CliRunner().invoke(main, ["report", str(directory), "--of", "Bar A"])
     assert result.exit_code == (3 if missing else 0)
     assert ("DOES NOT MATCH THE SIGNED Z REPORT" in result.output) == bool(missing)
     with pytest.raises(UnknownRegister, match="'Bar A'"):
