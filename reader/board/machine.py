@@ -18,7 +18,7 @@ from typing import Final
 
 from mesh.errors import LocalError, StorageError
 from mesh.payments.doctor.checks import NOT_READY, READY
-from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.payments.service.status_socket import live_status
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import replace_file
 from mesh.shell.system.lock import try_lock
@@ -138,11 +138,9 @@ class Machine:
 
     def is_serving(self, directory: Path) -> bool:
         """Return True if the device's program has started far enough to report its status, and any ledger is open."""
-        try:
-            with connect_status(directory, _STATUS_S_MAX) as program:
-                settlement = program.request().get("settlement")
-        except (NotRunning, NoStatusResponse):
+        if (status := live_status(directory, _STATUS_S_MAX)) is None:
             return False
+        settlement = status.get("settlement")
         return settlement is None or bool(settlement["ledger"] or settlement.get("standby"))
 
     def is_listening(self, endpoint: Endpoint) -> bool:

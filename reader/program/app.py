@@ -164,7 +164,8 @@ class _ReaderApp:
         self._live.follow_up = lambda result: guest_link_panel(device, result)
         self._statement_times = StatementTimes(device, self._live)
         printers = [] if equipment.printing is None else [equipment.printing]
-        self.displays = DisplayGroup(self._console, self._live, self._statement_times, *printers)
+        observers = [self._statement_times.on_screen, *(printer.on_screen for printer in printers)]
+        self.displays = DisplayGroup(self._console, self._live, observers=observers)
         self.tap_loop: TapLoop = TapLoop(
             radio,
             journal,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -41,7 +41,7 @@ class ReportJob:
 
 
 class PrintQueue:
-    """The job queue of one printer. As a `StaffDisplay`, it also opens the drawer after a cash payment."""
+    """The job queue of one printer. It also opens the drawer after a cash payment."""
 
     def __init__(self, printer: Printer) -> None:
         self._printer = printer
@@ -85,15 +85,6 @@ class PrintQueue:
         with suppress(trio.WouldBlock):
             self._jobs.send_nowait(None)
 
-    def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
+    def on_screen(self, screen: Screen) -> None:
         if isinstance(screen, OrderSettled) and any(HANDLERS[paid.kind].opens_drawer for paid in screen.order.payments):
             self.open_drawer()
-
-    def show_foreign_tag(self, reason: str) -> None:
-        pass
-
-    def show_rejection(self, reason: str) -> None:
-        pass
-
-    def show_reply(self, reply: object) -> None:
-        pass

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 
@@ -10,7 +9,6 @@ import trio
 
 from mesh.core.entry import decode_entry
 from mesh.payments.running.device import Device
-from reader.register.reply import RegisterReply
 from reader.screen.live import LiveScreen
 from reader.tap.events import Balance, Screen
 from reader.wristbands.statement import AccountLine
@@ -23,25 +21,16 @@ def time_of_day(time_ms: int, now_ms: int) -> str:
 
 
 class StatementTimes:
-    """A `StaffDisplay` that watches for balances and sends their timestamps to the live screen."""
+    """Watches the checkout's screens for balances, and sends their timestamps to the live screen."""
 
     def __init__(self, device: Device, live: LiveScreen) -> None:
         self._device, self._live = device, live
         self._send, self._receive = trio.open_memory_channel[Balance](1)
 
-    def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
+    def on_screen(self, screen: Screen) -> None:
         if isinstance(screen, Balance) and screen.account.lines:
             with suppress(trio.WouldBlock):  # Still busy: this statement goes without times.
                 self._send.send_nowait(screen)
-
-    def show_foreign_tag(self, reason: str) -> None:
-        pass
-
-    def show_rejection(self, reason: str) -> None:
-        pass
-
-    def show_reply(self, reply: RegisterReply) -> None:
-        pass
 
     async def run(self) -> None:
         async for balance in self._receive:

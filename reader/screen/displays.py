@@ -36,14 +36,16 @@ class StaffDisplay(Display, Protocol):
 
 
 class DisplayGroup:
-    """A `StaffDisplay` that forwards to several others."""
+    """A `StaffDisplay` that forwards to several others. `observers` then get each of the checkout's screens."""
 
-    def __init__(self, *displays: StaffDisplay) -> None:
-        self._displays = displays
+    def __init__(self, *displays: StaffDisplay, observers: Sequence[Callable[[Screen], None]]) -> None:
+        self._displays, self._observers = displays, observers
 
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
         for display in self._displays:
             display.show(screen, stages_ms)
+        for observe in self._observers:
+            observe(screen)
 
     def show_foreign_tag(self, reason: str) -> None:
         for display in self._displays:

@@ -11,7 +11,7 @@ import trio
 from gateway.office.payout_connections import find_ledger
 from gateway.upstreams.announcements import ledger_service_info
 from mesh.office.payouts.runs import PayoutRefused
-from mesh.payments.service.night import live_status
+from mesh.payments.service.status_socket import live_status
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.interfaces import own_addresses
 from mesh.shell.net.mdns import open_mdns, register

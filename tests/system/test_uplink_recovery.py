@@ -8,7 +8,7 @@ import trio
 
 from gateway.office.payout_connections import find_ledger
 from gateway.upstreams.address_cache import LedgerAddressCache
-from mesh.payments.service.night import live_status
+from mesh.payments.service.status_socket import live_status
 from tests.support.processes.commands import GATEWAY, JOIN, READER, SETTLEMENT, VENUE
 from tests.support.processes.deployment import create_office, enrol
 from tests.support.processes.programs import eventually, run_ok

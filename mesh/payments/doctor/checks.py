@@ -7,7 +7,6 @@ the device is running. Other packages add checks through the entry point group `
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property, partial
@@ -20,7 +19,7 @@ from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.running.sealed_keys import load_link_seed
 from mesh.payments.service.settings import DeviceSettings, SettingValue, read_settings
-from mesh.payments.service.status_socket import connect_status
+from mesh.payments.service.status_socket import live_status
 from mesh.payments.storage.stored_state import open_stored_state
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import ChipKeyring
@@ -143,9 +142,7 @@ def from_error(name: str, error: TapmeshError) -> Diagnosis:
 
 def program_status(device: ExaminedDevice) -> dict[str, Any]:
     """Return the current status of the running program; empty if none answers."""
-    with suppress(TapmeshError), connect_status(device.directory, _STATUS_S_MAX) as program:
-        return program.request()
-    return {}
+    return live_status(device.directory, _STATUS_S_MAX) or {}
 
 
 def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:

@@ -7,11 +7,11 @@ from contextlib import contextmanager
 from dataclasses import replace
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from mesh.core.kinds import Role
 from mesh.payments.entries.health import disk_faults
-from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.payments.service.status_socket import live_status
 from mesh.payments.storage.stored_state import fold_stores, open_stored_state
 from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE, Stores, read_surviving
 from mesh.payments.views.night.assemble import NightReporter
@@ -20,8 +20,6 @@ from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
-
-_STATUS_TIMEOUT_S: Final = 5.0
 
 
 @contextmanager
@@ -36,15 +34,6 @@ def open_holdings(directory: Path) -> Iterator[StoredHoldings]:
         with open_stored_state(directory) as state:
             state.fold_money()
             yield state
-
-
-def live_status(directory: Path) -> dict[str, Any] | None:
-    """Return the status of the device's program, or None if it is stopped or does not answer."""
-    try:
-        with connect_status(directory, _STATUS_TIMEOUT_S) as client:
-            return client.request()
-    except (NotRunning, NoStatusResponse):
-        return None
 
 
 def read_night(directory: Path, night: NightChoice | None = None, *, closing: bool = False) -> NightReport:

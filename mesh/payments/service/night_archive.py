@@ -11,8 +11,8 @@ from typing import Final
 from mesh.core.kinds import Role
 from mesh.errors import TapmeshError
 from mesh.payments.archive.archive import CheckedArchive, Progress, write_archive
-from mesh.payments.service.night import live_status
 from mesh.payments.service.night_end import end_night
+from mesh.payments.service.status_socket import live_status
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings

@@ -239,3 +239,10 @@ def connect_status(directory: Path, timeout_s: float) -> Iterator[StatusClient]:
         except OSError as error:
             raise NoStatusResponse(f"{path} cannot be queried: {error.strerror}; nothing was changed") from error
         yield StatusClient(sock, directory)
+
+
+def live_status(directory: Path, timeout_s: float = 5.0) -> dict[str, Any] | None:
+    """Return the status of the device's program, or None if it is stopped or does not answer."""
+    with suppress(NotRunning, NoStatusResponse), connect_status(directory, timeout_s) as client:
+        return client.request()
+    return None

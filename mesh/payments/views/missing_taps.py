@@ -9,7 +9,6 @@ from mesh.core.entry import decode_entry, entry_id
 from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.wristbands.gap_search import HistoryGap, find_gaps
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 ReadEntry: TypeAlias = Callable[[bytes, int], Iterable[bytes]]
@@ -24,10 +23,3 @@ def wristband_source(views: DeviceViews, read_entry: ReadEntry) -> WristbandSour
         )
 
     return WristbandSource(views.cards, views.devices, load_tap)
-
-
-def wristband_gaps(
-    views: DeviceViews, card: bytes, read_entry: ReadEntry, seen: Iterable[bytes] = ()
-) -> list[HistoryGap]:
-    """Return a wristband's open gaps, oldest first. `seen` are further records that it had, as read from the chip."""
-    return find_gaps(views.cards, card, wristband_source(views, read_entry).witnesses(card, seen))

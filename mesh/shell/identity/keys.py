@@ -187,9 +187,7 @@ def load_identity(directory: Path) -> Identity:
         raise NotEnrolled(
             f"there is no enrolled device in {directory}, so it cannot sign or sync. {Advice.NOT_ENROLLED.text()}"
         )
-    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
-    der = read_certificate(directory / CERTIFICATE_FILE, "the device's certificate")
-    certificate = parse_device_certificate(der, root)
+    root, certificate = read_device_certificates(directory)
     signer = load_log_signer(directory)
     link_key = load_private_key(directory / LINK_KEY_FILE).public_key().public_bytes_raw()
     if (link_key, signer.public_key) != (certificate.link_key, certificate.log_key):

@@ -6,10 +6,11 @@ from gateway.office.text.cases_json import history_document
 from mesh.core.kinds import Kind
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
 from mesh.payments.entries.wristband_record import record_hash
-from mesh.payments.views.missing_taps import wristband_gaps
+from mesh.payments.views.missing_taps import wristband_source
 from mesh.payments.views.night.missing_money import find_missing_on_wristbands
 from mesh.payments.views.night.wristbands import TapReader
 from mesh.payments.views.payable import Hold
+from mesh.payments.views.wristbands.gap_search import find_gaps
 from mesh.payments.views.wristbands.overview import scan_wristbands
 from mesh.payments.views.wristbands.witnesses import WriterProof
 from tests.support.factory import LogWriter, Wristband
@@ -32,7 +33,8 @@ class Scene(PayoutScene):
         views = self.replica().views
         overview = scan_wristbands(views.tables, views.trust, {})
         cards = sorted({*overview.plain_with_gaps, *overview.others, *views.cards.sightings.cards()})
-        return [gap for card in cards for gap in wristband_gaps(views, card, self.read_entry)]
+        source = wristband_source(views, self.read_entry)
+        return [gap for card in cards for gap in find_gaps(views.cards, card, source.witnesses(card, ()))]
 
     def miss(self, band, *amounts):
         """Sell at the dead bar, and then for 1.00 at Bar A."""
