@@ -10,7 +10,7 @@ from typing import Any, Final, Literal
 
 import click
 
-from mesh.commands.options import FILE, dir_option
+from mesh.commands.options import FILE, dir_option, json_option
 from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER
 from mesh.commands.running import run_interruptible
 from mesh.payments.service.program import EndpointType, ProgramOptions, device_options
@@ -127,7 +127,7 @@ def print_texts(as_po: bool, source: str | None) -> None:
 @reader.command()
 @dir_option
 @click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+@json_option
 def warm(directory: Path, device_path: str, as_json: bool) -> None:
     """Check that a reader is ready to sell, and time a dry run.
 

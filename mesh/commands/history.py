@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.inspection import raise_if_damaged
-from mesh.commands.options import EXISTING_DIRECTORY
+from mesh.commands.options import EXISTING_DIRECTORY, json_option
 from mesh.commands.output import echo, echo_lines
 from mesh.core.text import format_count
 from mesh.payments.entries.definition import DisplayValue as Field
@@ -37,7 +37,7 @@ from mesh.payments.views.wristbands.number import wristband_number
     help="Directory of the device to query: the replacement, or any other device of the venue.",
 )
 @click.option("--of", "name", help="Name of the device that lost its disk [default: the queried device's name].")
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+@json_option
 def history_command(directory: Path, name: str | None, as_json: bool) -> None:
     """Show the recoverable history of a device that lost its disk.
 

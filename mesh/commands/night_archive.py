@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.inspection import print_json, resolve_device_directory
-from mesh.commands.options import FILE
+from mesh.commands.options import FILE, json_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
@@ -131,7 +131,7 @@ def _written_lines(path: Path, checked: CheckedArchive, night: Night) -> Iterato
 @click.option(
     "--root", "root_file", type=FILE, required=True, help="The venue's certificate (from 'tapmesh venue root')."
 )
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+@json_option
 def verify(file: Path, root_file: Path, as_json: bool) -> None:
     """Verify an archive with only the venue's certificate.
 

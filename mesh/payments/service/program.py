@@ -13,7 +13,7 @@ A command takes its options from :func:`device_options` and hands them to :func:
 
 :func:`run_program` opens the device, starts networking, prints READY and reports notices. SIGTERM and SIGINT close the
 input channel, so that the body shuts down as if staff had typed `quit`. Errors propagate, possibly in exception
-groups; `mesh.commands.output.exit_on_error` turns them into messages and an exit code.
+groups; `tapmesh` (:mod:`mesh.cli`) turns them into messages and an exit code.
 """
 
 from __future__ import annotations

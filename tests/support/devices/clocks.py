@@ -10,6 +10,7 @@ from threading import Thread
 from mesh.payments.running import clock
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from reader.cli import reader
+from tests.support.processes.subcommand import run_subcommand
 
 HOUR, DAY = 3_600_000, 86_400_000
 _uptime = Runtime().since_start
@@ -66,4 +67,4 @@ def slow_reader():
     with ClockMachine(-100 * DAY) as board:
         for name in ("root", "unix_ms"):
             object.__setattr__(SYSTEM_RUNTIME, name, getattr(board.runtime, name))
-        reader()
+        run_subcommand(reader)
