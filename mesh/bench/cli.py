@@ -14,7 +14,7 @@ from mesh.bench.festival.layout import REFERENCE_READERS, REFERENCE_SALES, Festi
 from mesh.bench.festival.table import Row, format_table
 from mesh.bench.sync import measure_sync
 from mesh.bench.workload import WorkloadSize
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.core.text import format_count
 from mesh.limits import BATCH_ENTRIES_MAX
 from reader.chips.timing import LAYOUTS, Chip
@@ -131,14 +131,13 @@ def tap(  # noqa: PLR0913 - one parameter per option
     model = Chip.NTAG424 if keyed else Chip(chip or (Chip.NTAG213 if whole else Chip.ISO_DEP))
     _check_tap_options(model, whole=whole)
     storage, report = BenchDisk(disk), _quiet if as_json else echo
-    with exit_on_error():
-        if whole:
-            result = measure_whole_tap(WholeTapWorkload(taps or 1_000, model, baud, keyed, storage, seed), report)
-        else:
-            workload = TapWorkload(
-                taps or 20_000, held, arriving, storage, gives_way, seed, model, frequent_checkpoints, keyed
-            )
-            result = measure_tap(workload, report)
+    if whole:
+        result = measure_whole_tap(WholeTapWorkload(taps or 1_000, model, baud, keyed, storage, seed), report)
+    else:
+        workload = TapWorkload(
+            taps or 20_000, held, arriving, storage, gives_way, seed, model, frequent_checkpoints, keyed
+        )
+        result = measure_tap(workload, report)
     if as_json:
         click.echo(json.dumps(result))
     else:
@@ -186,9 +185,8 @@ def settle(entries: int, upload_entries: int | None, address: str | None, venues
 
     if venues > 1 and address is None:
         raise click.UsageError("--venues needs --ledger")
-    with exit_on_error():
-        report = _quiet if as_json else echo
-        result = measure_settle(entries, report, upload_entries=upload_entries, address=address, venues=venues)
+    report = _quiet if as_json else echo
+    result = measure_settle(entries, report, upload_entries=upload_entries, address=address, venues=venues)
     if as_json:
         click.echo(json.dumps(result))
     else:
@@ -232,8 +230,7 @@ def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...],
     # Imported lazily: only this command needs both the reader and the gateway.
     from mesh.bench.festival.run import measure_festival  # noqa: PLC0415
 
-    with exit_on_error():
-        result = measure_festival(FestivalSize(sales, readers), set(map(Row, rows or Row)), keep, _report_progress)
+    result = measure_festival(FestivalSize(sales, readers), set(map(Row, rows or Row)), keep, _report_progress)
     for line in [json.dumps(result)] if as_json else format_table(result["sizes"]):
         click.echo(line)
 
@@ -259,8 +256,7 @@ def payouts(claims: int, readers: int, keep: Path | None, max_transfers: int | N
     """
     from mesh.bench.festival.payouts import measure_payouts  # noqa: PLC0415 - like `festival`
 
-    with exit_on_error():
-        result = measure_payouts(claims, readers, keep, _report_progress, max_transfers)
+    result = measure_payouts(claims, readers, keep, _report_progress, max_transfers)
     if as_json:
         click.echo(json.dumps(result))
         return
@@ -288,8 +284,7 @@ def office(sales: int, readers: int, keep: Path | None, *, as_json: bool) -> Non
     """
     from mesh.bench.festival.office import measure_office  # noqa: PLC0415 - like `festival`
 
-    with exit_on_error():
-        result = measure_office(FestivalSize(sales, readers), keep, _report_progress)
+    result = measure_office(FestivalSize(sales, readers), keep, _report_progress)
     if as_json:
         click.echo(json.dumps(result))
         return

@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.output import echo_lines, exit_on_error
+from mesh.commands.output import echo_lines
 from mesh.commands.running import run_interruptible
 from mesh.demo.event import LOOPBACK
 from mesh.demo.festival.server import FestivalServer
@@ -69,18 +69,17 @@ def demo(  # noqa: PLR0913 - one parameter per option
     panels = FISCAL_PANELS if fiscal else (*ZONES, LEDGER) if play or watch else PANELS
     stage = Stage() if as_json else PanelStage(panels) if verbose and sys.stdout.isatty() else LineStage(verbose)
     if play or watch:
-        with exit_on_error(), stage.showing():
+        with stage.showing():
             trio.run(_until_signal, partial(_run_festival, seed, stage, Output(as_json), is_scripted=watch))
         return
     is_interactive = sys.stdout.isatty() and not as_json
     phone_at = (local_address() if is_interactive else LOOPBACK) if phone else None
     play_clone = partial(play_demo, out=out, with_courier=not no_courier, phone_at=phone_at, keyed=keyed)
-    with exit_on_error():
-        with stage.showing():
-            result = run_interruptible(partial(play_day if fiscal else play_clone, seed, stage))
-        echo_lines([json.dumps(result.figures)] if as_json else ["", *result.summary])
-        if failed := [name for name, passed in result.checks.items() if not passed]:
-            raise DemoFailed("these checks failed: " + "; ".join(failed))
+    with stage.showing():
+        result = run_interruptible(partial(play_day if fiscal else play_clone, seed, stage))
+    echo_lines([json.dumps(result.figures)] if as_json else ["", *result.summary])
+    if failed := [name for name, passed in result.checks.items() if not passed]:
+        raise DemoFailed("these checks failed: " + "; ".join(failed))
 
 
 def _require_one_mode(**modes: bool) -> None:

@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 from click.testing import CliRunner, Result
 
-from mesh.testing.command.cli import sim
+from mesh.cli import main
 from mesh.testing.command.packaged import list_packaged, read_packaged
 from mesh.testing.command.report import SimReport, as_json, format_report, format_shrunk
 from mesh.testing.command.shrink import ShrinkResult
@@ -53,7 +53,7 @@ def never(tmp_path: Path) -> str:
 
 
 def run(*arguments: str) -> Result:
-    return CliRunner().invoke(sim, arguments)
+    return CliRunner().invoke(main, ["sim", *arguments])
 
 
 def figures(*arguments: str) -> dict[str, Any]:

@@ -6,8 +6,8 @@ import shutil
 import pytest
 from click.testing import CliRunner
 
-from mesh.bench.cli import bench
 from mesh.bench.tap import TapWorkload, measure_tap
+from mesh.cli import main
 from reader.chips.timing import Chip, whole_tap
 
 pytestmark = pytest.mark.usefixtures("forked_modules")
@@ -40,7 +40,7 @@ def test_taps_that_overlap_a_checkpoint_are_reported_separately():
 )
 def test_whole_tap_passes_through_the_serial_line_and_the_screen(require_program, options, chip, traffic):
     require_program("chromium")
-    done = CliRunner().invoke(bench, ["tap", "--whole", "--taps", "2", "--json", *options])
+    done = CliRunner().invoke(main, ["bench", "tap", "--whole", "--taps", "2", "--json", *options])
     assert done.exit_code == 0, done.output
     result = json.loads(done.output)
     stages = {name: quantiles["p50"] for name, quantiles in result["stages"].items()}
@@ -63,5 +63,5 @@ def test_whole_tap_passes_through_the_serial_line_and_the_screen(require_program
 )
 def test_whole_tap_refuses_what_it_cannot_measure(monkeypatch, options, message):
     monkeypatch.setattr(shutil, "which", lambda name: None)
-    done = CliRunner().invoke(bench, ["tap", *options])
+    done = CliRunner().invoke(main, ["bench", "tap", *options])
     assert done.exit_code == 2 and message in done.output

@@ -14,7 +14,7 @@ import click
 from rich.console import Console
 from rich.progress import Progress
 
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.output import echo
 from mesh.errors import LocalError
 from mesh.testing.command.packaged import find_scenario, list_packaged
 from mesh.testing.command.report import SimReport, as_json, format_report, format_shrunk
@@ -71,10 +71,9 @@ def sim(scenario: str | None, *, lists: bool, in_json: bool, shrinks: bool, **op
     if lists:
         _list_scenarios()
         return
-    with exit_on_error():
-        if scenario is None:
-            raise BadSimOptions("missing SCENARIO: give a TOML file or a name from 'tapmesh sim --list'")
-        report = _run(scenario, find_scenario(scenario), shrinks=shrinks, **options)  # type: ignore[arg-type]
+    if scenario is None:
+        raise BadSimOptions("missing SCENARIO: give a TOML file or a name from 'tapmesh sim --list'")
+    report = _run(scenario, find_scenario(scenario), shrinks=shrinks, **options)  # type: ignore[arg-type]
     if in_json:
         echo(json.dumps(as_json(report), indent=2))
     elif report.shrunk is not None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from mesh.demo.cli import demo
+from mesh.cli import main
 from mesh.demo.fiscal_acts import BURNT_BAR, FiscalDemo
 from mesh.demo.fiscal_event import DEVICES, REGISTERS
 from mesh.demo.fiscal_play import compare
@@ -89,12 +89,12 @@ def test_exit_code_reflects_the_checks(monkeypatch, code, *, passed):
         return DemoResult({"ok": passed}, {"all is there": True, "in order": passed}, [])
 
     monkeypatch.setattr("mesh.demo.cli.play_day", play)
-    result = CliRunner().invoke(demo, ["--fiscal", "--json"])
+    result = CliRunner().invoke(main, ["demo", "--fiscal", "--json"])
     assert (result.exit_code, json.loads(result.stdout)) == (code, {"ok": passed})
     assert ("these checks failed: in order" in result.stderr) is not passed
 
 
 @pytest.mark.parametrize("other", ["--phone", "--no-courier"])
 def test_clone_demo_options_are_rejected(other):
-    result = CliRunner().invoke(demo, ["--fiscal", other])
+    result = CliRunner().invoke(main, ["demo", "--fiscal", other])
     assert result.exit_code == 2 and "--fiscal cannot be combined" in result.output
