@@ -13,11 +13,12 @@ import queue
 import signal
 import threading
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
 
-from tests.support.browser.tab import BrowserError, Tab
+from tests.support.browser.tab import BrowserError, ErrorLog, Tab
 from tests.support.deadline import DEADLINE_S
 
 QUIET: Final = (
@@ -43,11 +44,9 @@ class Chromium:
         to_browser, self._write = _pipe()
         self._read, from_browser = _pipe()
         devnull = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
-        wiring = [
-            (os.POSIX_SPAWN_DUP2, source, destination)
-            for source, destination in ((devnull, 0), (devnull, 1), (devnull, 2))
-        ]
-        wiring += [(os.POSIX_SPAWN_DUP2, to_browser, 3), (os.POSIX_SPAWN_DUP2, from_browser, 4)]
+        self._log = ErrorLog()
+        inherited = (devnull, devnull, self._log.fileno(), to_browser, from_browser)
+        wiring = [(os.POSIX_SPAWN_DUP2, source, destination) for destination, source in enumerate(inherited)]
         self.pid = os.posix_spawnp(arguments[0], arguments, os.environ, file_actions=wiring, setpgroup=0)
         for descriptor in (to_browser, from_browser, devnull):
             os.close(descriptor)
@@ -67,6 +66,7 @@ class Chromium:
         self._reading.join()
         os.close(self._write)
         os.close(self._read)
+        self._log.close()
 
     def call(self, method: str, session: str | None = None, **parameters: object) -> dict[str, Any]:
         """Send a DevTools command and return its result."""
@@ -74,11 +74,16 @@ class Chromium:
         message = {"id": self._request_id, "method": method, "params": parameters}
         if session is not None:
             message["sessionId"] = session
-        os.write(self._write, json.dumps(message).encode() + b"\0")
+        with suppress(BrokenPipeError):  # The end of its output is reported below.
+            os.write(self._write, json.dumps(message).encode() + b"\0")
         while True:
-            response = self._messages.get(timeout=DEADLINE_S)
+            try:
+                response = self._messages.get(timeout=DEADLINE_S)
+            except queue.Empty:
+                raise self._log.error(f"the browser did not respond to {method}") from None
             if response is None:
-                raise BrowserError("the browser ended")
+                self._messages.put(None)  # For later calls.
+                raise self._log.error("the browser ended")
             if response.get("id") != self._request_id:
                 continue  # Ignore events.
             if "error" in response:

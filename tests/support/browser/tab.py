@@ -3,6 +3,7 @@
 import base64
 import time
 from abc import ABC, abstractmethod
+from tempfile import TemporaryFile
 
 from tests.support.deadline import DEADLINE_S
 
@@ -25,6 +26,19 @@ _WATCH_ERRORS = """(() => {
 
 class BrowserError(AssertionError):
     """The browser refused a command, or a script failed in the page."""
+
+
+class ErrorLog:
+    """A temporary file for the standard error of a browser's processes."""
+
+    def __init__(self):
+        self._file = TemporaryFile()  # noqa: SIM115 - the browser closes it
+        self.fileno, self.close = self._file.fileno, self._file.close
+
+    def error(self, summary):
+        """Return an exception that quotes what the browser wrote."""
+        self._file.seek(0)
+        return BrowserError(f"{summary}. Its standard error:\n{self._file.read().decode(errors='replace')}")
 
 
 class Tab(ABC):

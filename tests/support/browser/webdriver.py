@@ -11,11 +11,11 @@ import socket
 import subprocess
 import sys
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 from wsproto import ConnectionType, WSConnection, events
 
-from tests.support.browser.tab import BrowserError, Tab
+from tests.support.browser.tab import BrowserError, ErrorLog, Tab
 from tests.support.deadline import DEADLINE_S
 from tests.support.processes.programs import free_tcp_ports
 
@@ -43,12 +43,17 @@ def _tap(x, y):
     return [{"type": "pointer", "id": "finger", "parameters": {"pointerType": "touch"}, "actions": steps}]
 
 
+def _kill_group(process):
+    with suppress(ProcessLookupError):  # It failed to start.
+        os.killpg(process.pid, signal.SIGKILL)
+
+
 class Browser(ExitStack, Tab):
     """A browser whose processes are killed at the end of the `with` block. `inside` is put before each command."""
 
     def __init__(self, inside=()):
         super().__init__()
-        self._inside = inside
+        self._inside, self._log = inside, self.enter_context(closing(ErrorLog()))
         (self._port,) = free_tcp_ports(1)
 
     def run(self, script):
@@ -61,21 +66,22 @@ class Browser(ExitStack, Tab):
         return result.get("value")
 
     def _start(self, *command, environment=(), **options):
-        options = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, "start_new_session": True, **options}
+        options = {"stdout": subprocess.DEVNULL, "stderr": self._log, "start_new_session": True, **options}
         process = subprocess.Popen([*self._inside, *command], env=os.environ | dict(environment), **options)
         self.enter_context(process)
-        self.callback(os.killpg, process.pid, signal.SIGKILL)
+        self.callback(_kill_group, process)
         return process
 
-    def _connect(self):
-        """Connect to the driver's port, with a socket that was created in the browser's network namespace."""
+    def _connect(self, driver):
+        """Connect to the port of the process `driver`, with a socket created in the browser's network namespace."""
         ours, theirs = socket.socketpair()
         with ours, theirs:
             subprocess.run([*self._inside, sys.executable, "-c", _PASS_SOCKET], stdin=theirs, check=True)
             connection = self.enter_context(socket.socket(fileno=socket.recv_fds(ours, 1, 1)[1][0]))
         deadline = time.monotonic() + DEADLINE_S
         while connection.connect_ex(("127.0.0.1", self._port)):
-            assert time.monotonic() < deadline, "the browser did not start"
+            if driver.poll() is not None or time.monotonic() > deadline:
+                raise self._log.error("the browser did not start")
             time.sleep(POLL_S)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(DEADLINE_S)
@@ -89,8 +95,8 @@ class Firefox(Browser):
         lines = [f"user_pref({json.dumps(name)}, {json.dumps(value)});\n" for name, value in preferences.items()]
         (profile / "user.js").write_text("".join(lines))
         options = ("--headless", "--no-remote", "--profile", profile, "--remote-debugging-port", str(self._port))
-        self._start(find_program("firefox-esr"), *options, environment={"HOME": str(profile)})
-        self._socket, self._protocol = self._connect(), WSConnection(ConnectionType.CLIENT)
+        firefox = self._start(find_program("firefox-esr"), *options, environment={"HOME": str(profile)})
+        self._socket, self._protocol = self._connect(firefox), WSConnection(ConnectionType.CLIENT)
         self._socket.sendall(self._protocol.send(events.Request(f"127.0.0.1:{self._port}", "/session")))
         self._events = self._receive_events()
         assert isinstance(next(self._events), events.AcceptConnection)
@@ -139,7 +145,7 @@ class Firefox(Browser):
         while data := self._socket.recv(1 << 16):
             self._protocol.receive_data(data)
             yield from self._protocol.events()
-        raise BrowserError("the browser ended")
+        raise self._log.error("the browser ended")
 
 
 class WebKit(Browser):
@@ -149,14 +155,19 @@ class WebKit(Browser):
         style.write_text("* { min-width: 0; padding: 0; margin: 0 }")  # The toolbar would be wider than a phone.
         options = ("-displayfd", "1", "-screen", "0", "1600x1200x24", "-nolisten", "unix", "-nolock")
         display = self._start(find_program("Xvfb"), *options, stdout=subprocess.PIPE)
-        environment = {"DISPLAY": f":{int(display.stdout.readline())}", "GDK_BACKEND": "x11", "HOME": str(profile)}
+        if not (number := display.stdout.readline()):
+            raise self._log.error("the browser's display did not start")
+        environment = {"DISPLAY": f":{int(number)}", "GDK_BACKEND": "x11", "HOME": str(profile)}
         environment |= {"LIBGL_ALWAYS_SOFTWARE": "1", "NO_AT_BRIDGE": "1", "WEBKIT_DISABLE_COMPOSITING_MODE": "1"}
         environment |= {"XDG_CONFIG_HOME": str(profile)}
-        self._start(find_program("WebKitWebDriver"), f"--port={self._port}", environment=environment)
+        driver = self._start(find_program("WebKitWebDriver"), f"--port={self._port}", environment=environment)
         self._http = self.enter_context(closing(http.client.HTTPConnection("127.0.0.1", self._port)))
-        self._http.sock, self._http.auto_open = self._connect(), False
+        self._http.sock, self._http.auto_open = self._connect(driver), False
         self._session = ""
-        self._session = "/" + self._call("POST", "", capabilities=CAPABILITIES)["sessionId"]
+        try:
+            self._session = "/" + self._call("POST", "", capabilities=CAPABILITIES)["sessionId"]
+        except (BrowserError, OSError) as error:  # The driver starts the browser only now.
+            raise self._log.error("the browser did not start") from error
         self._toolbar = self._call("GET", "/window/rect")["height"] - self.run("innerHeight")
         return self
 
