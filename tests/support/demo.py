@@ -7,6 +7,7 @@ import subprocess
 import sys
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryFile
 
 from tests.support.deadline import DEADLINE_S
 from tests.support.processes.programs import eventually
@@ -45,14 +46,19 @@ def listening_hosts(group):
 @contextmanager
 def interrupted_demo(*python_arguments, **environment):
     """Yield a demo's process, then press Ctrl-C. It must exit quietly, and leave no process behind."""
-    command, pipes = [sys.executable, *python_arguments], {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with subprocess.Popen(command, **pipes, env=os.environ | environment, start_new_session=True) as demo:
+    command, options = [sys.executable, *python_arguments], {"env": os.environ | environment, "start_new_session": True}
+    with (
+        TemporaryFile("w+", encoding="utf-8") as stderr,
+        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=stderr, **options) as demo,
+    ):
         try:
             yield demo
             assert any("office" in words for words in running_commands(demo.pid).values())
         finally:
             os.killpg(demo.pid, signal.SIGINT)
-            sys.stderr.write(errors := demo.communicate(timeout=2 * DEADLINE_S)[1].decode())
+            demo.communicate(timeout=2 * DEADLINE_S)
+            stderr.seek(0)
+            sys.stderr.write(errors := stderr.read())
     assert (errors, demo.returncode) == ("", 0)
     assert not [words for words in running_commands(demo.pid).values() if words[0] == sys.executable]
     # Importing nfcpy runs the C compiler to find a library, and an interrupted compiler may outlive its parent.

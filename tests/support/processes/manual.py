@@ -9,12 +9,14 @@ import secrets
 import signal
 import subprocess
 import threading
+import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
+from tests.support.processes.programs import next_line
 
 DOCS: Final = TREE / "docs"
 POSTGRESQL_PAGE: Final = DOCS / "operating" / "postgresql.md"
@@ -94,8 +96,9 @@ class Terminal:
 
     def until(self, *words: str) -> str:
         """Return the next line that contains one of these phrases."""
+        deadline = time.monotonic() + DEADLINE_S
         while True:
-            line = self._lines.get(timeout=DEADLINE_S)
+            line = next_line(self._lines, deadline)
             self.seen.append(line)
             assert line, f"ended before it said {words}: {''.join(self.seen)}"
             if any(word in line for word in words):

@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from tempfile import TemporaryFile, mkdtemp
+from tempfile import NamedTemporaryFile, TemporaryFile, mkdtemp
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
 
@@ -29,8 +29,6 @@ from tests.support.paths import TREE
 from tests.support.processes import fork_client
 from tests.support.processes.subcommand import launch_code
 
-HEARTBEAT_EVENTS: Final = frozenset({"held", "plan", "batch"})
-"""Events that recur even when a program is stuck."""
 PORTS: Final = range(20_000, 32_000)
 """Below Linux's ephemeral port range."""
 PORT_SHARES: Final = 16
@@ -49,6 +47,13 @@ def parse_event(text: str) -> Line:
         assert line.pop("level") in {"info", "warning", "error"}
         assert datetime.fromisoformat(line.pop("time")).tzinfo is UTC
     return line
+
+
+def next_line(lines: queue.Queue[str], deadline: float) -> str:
+    """Return a program's next line. Raise `queue.Empty` once `time.monotonic` passes `deadline`, even amid output."""
+    if (remaining_s := deadline - time.monotonic()) <= 0:
+        raise queue.Empty
+    return lines.get(timeout=remaining_s)
 
 
 class Forked:
@@ -152,14 +157,14 @@ class Program:
     def __init__(self, command: str, *arguments: str | Path, tree: Path = TREE) -> None:
         theirs_in, ours_in = os.pipe()
         ours_out, theirs_out = os.pipe()
-        ours_errors, theirs_errors = os.pipe()
-        theirs = (theirs_in, theirs_out, theirs_errors)
+        # Nothing reads standard error during a wait, so a pipe would fill up and block the program.
+        self.stderr = NamedTemporaryFile("r", encoding="utf-8")  # noqa: SIM115 - `kill` closes it
+        theirs = (theirs_in, theirs_out, os.open(self.stderr.name, os.O_WRONLY | os.O_APPEND))
         self.process = _start(command, [str(argument) for argument in arguments], theirs, tree)
         for descriptor in theirs:
             os.close(descriptor)
         self.stdin = os.fdopen(ours_in, "w", buffering=1, encoding="utf-8")
         self.stdout = os.fdopen(ours_out, encoding="utf-8")
-        self.stderr = os.fdopen(ours_errors, encoding="utf-8")
         self.seen: list[Line] = []
         self._lines: queue.Queue[str] = queue.Queue()
         self._reading = threading.Thread(target=self._read, daemon=True)
@@ -178,11 +183,11 @@ class Program:
         return self.until_within(DEADLINE_S, *events)
 
     def until_within(self, seconds: float, *events: str) -> Line:
-        """Like `until`, but raise `queue.Empty` after `seconds` without output other than that of heartbeats."""
+        """Like `until`, but raise `queue.Empty` after `seconds` in all. A long job gets a multiple of `DEADLINE_S`."""
         deadline = time.monotonic() + seconds
         while True:
             try:
-                text = self._lines.get(timeout=max(0, deadline - time.monotonic()))
+                text = next_line(self._lines, deadline)
             except queue.Empty as silence:
                 silence.add_note(f"waiting for {events}; the last events were {self.seen[-8:]}")
                 raise
@@ -192,8 +197,6 @@ class Program:
             self.seen.append(line)
             if line["event"] in events:
                 return line
-            if line["event"] not in HEARTBEAT_EVENTS:
-                deadline = time.monotonic() + seconds
 
     def type(self, text: str) -> None:
         """Write a line to standard input."""
@@ -218,12 +221,12 @@ class Program:
         return self.process.wait(timeout=DEADLINE_S)
 
     def kill(self) -> None:
-        """Send SIGKILL and close the pipes."""
+        """Send SIGKILL and close its streams."""
         self.process.kill()
         self.process.wait(timeout=DEADLINE_S)
         self._reading.join()
-        for pipe in (self.stdin, self.stdout, self.stderr):
-            pipe.close()
+        for stream in (self.stdin, self.stdout, self.stderr):
+            stream.close()
 
     def _read(self) -> None:
         for line in self.stdout:
