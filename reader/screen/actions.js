@@ -1,7 +1,7 @@
 // The card's buttons for the reader's current state. `app` is the App of page.js.
 import { PAYMENT_LABELS } from "./catalogue.js";
-import { voidTopUp } from "./menus.js";
 import { likelyCash, money, roundMoney } from "./money.js";
+import { voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 
 const NOTES_SHOWN = 4, NOTES_MAX = 6; // Beside the exact amount, and after Cash was touched.

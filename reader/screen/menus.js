@@ -1,8 +1,9 @@
 // The "More" menu of occasional functions. `app` is the App of page.js.
 import { unpaidActions } from "./actions.js";
 import { orderLines } from "./faces.js";
-import { likelyTopUps, money, roundMoney, toMinor } from "./money.js";
+import { likelyTopUps, money, roundMoney } from "./money.js";
 import { Order } from "./order.js";
+import { confirmTopUp, submitOrder, voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
 
@@ -95,14 +96,6 @@ export function more(app) {
   desk.menu(TEXTS.more, items);
 }
 
-// Send a new order. If the previous guest is still paying, offer a retry instead, since sending would end their order.
-function submitOrder(app, name, command) {
-  const { desk } = app, again = () => { desk.leave(); submitOrder(app, name, command); };
-  if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
-  desk.close();
-  app.do(command);
-}
-
 // Ask for the date and time. Other boards will copy them, so spell them out for a check first.
 function setClock(app) {
   const { desk } = app, labels = TEXTS.clock;
@@ -114,27 +107,6 @@ function setClock(app) {
     ], { wide: true });
   };
   desk.ask(labels.date, "date", TEXTS.ok, (date) => desk.ask(labels.time, "time", TEXTS.ok, (time) => confirm(date, time)));
-}
-
-// Call `proceed`, but ask first if the amount is large enough to be a typing mistake. `retype` asks for another.
-export function confirmTopUp(app, amount, proceed, retype = () => {}) {
-  const { desk } = app;
-  if (toMinor(amount) <= (app.about.large_top_up_minor ?? Infinity)) return proceed();
-  desk.menu(TEXTS.largeTopUp.ask(amount), () => [
-    { name: TEXTS.largeTopUp.change, act: () => { desk.close(); retype(); } },
-    { name: TEXTS.largeTopUp.confirm(amount), act: () => { desk.close(); proceed(); } },
-  ], { wide: true });
-}
-
-// Offer to void the last top-up, or to correct its amount. The reader refuses if that is no longer possible.
-export function voidTopUp(app) {
-  const { desk } = app, labels = TEXTS.voidTopUp;
-  const correct = (value) => submitOrder(app, `${labels.correct} ${value}`, `correct topup ${value}`);
-  const ask = () => desk.ask(labels.ask, "amount", TEXTS.ok, (value) => confirmTopUp(app, value, () => correct(value), ask));
-  desk.menu(labels.title, () => [
-    { name: labels.all, act: () => submitOrder(app, labels.all, "void topup") },
-    { name: labels.correct, act: ask },
-  ], { wide: true });
 }
 
 // Complete a `reissue` command with the guest's access code, or with a manager's PIN.

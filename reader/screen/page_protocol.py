@@ -64,8 +64,8 @@ _SCREEN_PARAMETER: Final = "screen"
 _RANDOM_ID: Final = re.compile(f"[0-9a-f]{{{2 * ORDER_ID_BYTES}}}")
 FAVOURITES: Final = 12
 SCRIPTS: Final = (
-    *("actions", "card", "closing", "desk", "faces", "grid", "keyboard", "menus", "money", "order", "orders", "page"),
-    *("quantity", "scanner", "sell", "sound", "status", "store", "texts", "wake_lock", "wire"),
+    *("actions", "card", "closing", "desk", "faces", "grid", "keyboard", "menus", "money", "order", "order_prompts"),
+    *("orders", "page", "quantity", "scanner", "sell", "sound", "status", "store", "texts", "wake_lock", "wire"),
 )
 FILES: Final = {
     "/": "page.html",

@@ -2,8 +2,9 @@
 // A till that only tops up has its preset amounts above the keypad.
 import { em, createElement, query, setText } from "./card.js";
 import { onButton } from "./desk.js";
-import { more, returnDeposit, voidTopUp } from "./menus.js";
+import { more, returnDeposit } from "./menus.js";
 import { likelyTopUps, money, roundMoney } from "./money.js";
+import { voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 
 const FAVOURITES = 12; // Up to this many products need no tabs.

@@ -1,0 +1,58 @@
+// Questions before an order is sent, which the card's buttons and the menus share. `app` is the App of page.js.
+import { toMinor } from "./money.js";
+import { TEXTS } from "./texts.js";
+
+// Send a new order. If the previous guest is still paying, offer a retry instead, since sending would end their order.
+export function submitOrder(app, name, command) {
+  const { desk } = app,
+    again = () => {
+      desk.leave();
+      submitOrder(app, name, command);
+    };
+  if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
+  desk.close();
+  app.do(command);
+}
+
+// Call `proceed`, but ask first if the amount is large enough to be a typing mistake. `retype` asks for another.
+export function confirmTopUp(app, amount, proceed, retype = () => {}) {
+  const { desk } = app;
+  if (toMinor(amount) <= (app.about.large_top_up_minor ?? Infinity)) return proceed();
+  desk.menu(
+    TEXTS.largeTopUp.ask(amount),
+    () => [
+      {
+        name: TEXTS.largeTopUp.change,
+        act: () => {
+          desk.close();
+          retype();
+        },
+      },
+      {
+        name: TEXTS.largeTopUp.confirm(amount),
+        act: () => {
+          desk.close();
+          proceed();
+        },
+      },
+    ],
+    { wide: true },
+  );
+}
+
+// Offer to void the last top-up, or to correct its amount. The reader refuses if that is no longer possible.
+export function voidTopUp(app) {
+  const { desk } = app,
+    labels = TEXTS.voidTopUp;
+  const correct = (value) => submitOrder(app, `${labels.correct} ${value}`, `correct topup ${value}`);
+  const ask = () =>
+    desk.ask(labels.ask, "amount", TEXTS.ok, (value) => confirmTopUp(app, value, () => correct(value), ask));
+  desk.menu(
+    labels.title,
+    () => [
+      { name: labels.all, act: () => submitOrder(app, labels.all, "void topup") },
+      { name: labels.correct, act: ask },
+    ],
+    { wide: true },
+  );
+}
