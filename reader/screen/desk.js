@@ -117,7 +117,7 @@ export class Desk {
 
   // -- Sides ---------------------------------------------------------------------------------------------------------
 
-  // Open a menu. `items()` is evaluated each time the menu is shown.
+  // Open a menu. `items()` is evaluated each time the menu is shown or refreshed.
   menu(title, items, look) {
     this.open({ name: "menu", title, items, look });
   }
@@ -169,6 +169,12 @@ export class Desk {
     if (name === "pad" || name === "type") this.drawKeypad(side?.is);
     if (!side) this.home();
     this.drawTyped();
+  }
+
+  // Bring the displayed menu or products up to date.
+  refresh() {
+    if (this.side?.name === "menu") this.grid.update(this.side.items());
+    this.grid.refresh();
   }
 
   further() {

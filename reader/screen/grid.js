@@ -3,6 +3,7 @@ import { em, createElement, setText } from "./card.js";
 import { TEXTS } from "./texts.js";
 
 const ROUNDED = 0.04, KEY_WIDE = 6.2, KEY_HIGH = 3.9, KEY_LOW = 3, FAVOURITES = 12, ROWS_MIN = 3, COLUMNS_FEW = 4; // KEY_* in rem.
+export const DEBOUNCE_MS = 250; // A touch this soon after a change was aimed at what was there before.
 
 export class Grid {
   // `onPress(item)` receives the item of the pressed button.
@@ -20,6 +21,23 @@ export class Grid {
     if (name !== this.name) this.page = 0;
     Object.assign(this, { items, name, wide, rows });
     this.layOut();
+  }
+
+  // Replace the items while a finger may be on its way. A button that is new in its place ignores touches at first.
+  update(items) {
+    const labels = (list) => JSON.stringify(list.map(({ name, data }) => [name, data]));
+    if (labels(items) === labels(this.items)) {
+      items.forEach((item, index) => Object.assign(this.items[index], item));
+      return;
+    }
+    const place = (button) => [button.offsetLeft, button.offsetTop, button.textContent].join();
+    const settled = new Set([...this.element.querySelectorAll(":enabled")].map(place));
+    this.items = items;
+    this.layOut();
+    for (const button of [...this.element.children].filter((button) => !settled.has(place(button)))) {
+      button.disabled = true;
+      setTimeout(() => { button.disabled = false; }, DEBOUNCE_MS);
+    }
   }
 
   firstPage() {

@@ -4,6 +4,7 @@ import { query, setUnit, showCard, warmUp } from "./card.js";
 import { Closing } from "./closing.js";
 import { Desk, onButton } from "./desk.js";
 import { cardFace } from "./faces.js";
+import { DEBOUNCE_MS } from "./grid.js";
 import { watchKeyboard } from "./keyboard.js";
 import { askForProof, askSupervisor, signIn } from "./menus.js";
 import { money, setDecimals, toMinor } from "./money.js";
@@ -20,7 +21,6 @@ import { fetchJson, reportPaints, Wire } from "./wire.js";
 
 const POLL_MS = 3000;
 const DESK_DELAY_MS = 50; // Redraw the desk after the result has been painted (experiments/015_screen).
-const DEBOUNCE_MS = 250; // A touch this soon after the card changed was aimed at its previous contents.
 
 // A phone or a zoomed page has no half for the guest.
 const small = matchMedia("(orientation: portrait) and (max-height: 700px), (max-height: 440px)");
@@ -144,6 +144,7 @@ class App {
 
   onOutcomes(outcomes) {
     this.orders.onOutcomes(outcomes, this.sells);
+    this.desk.refresh();
     this.drawSell();
   }
 
@@ -174,7 +175,7 @@ class App {
       this.orders.restore(`orders ${this.screen.id} ${about.name}`, this.screen.isReloaded);
       this.drawHome(); // No buttons are drawn before this, or they would move under a finger.
     }
-    this.desk.grid.refresh(); // Stock levels.
+    this.desk.refresh();
     this.isSignInDue = about.needs_sign_in && (this.isSignInDue || !before.needs_sign_in);
     if (this.isSignInDue && !this.desk.isOpen) signIn(this);
     if (about.may.join() !== before.may.join() || about.clock_is_wrong !== before.clock_is_wrong) this.drawSell();
@@ -382,6 +383,7 @@ class App {
   drawDesk(isNew) {
     const { state, desk } = this, offers = state.offers.map(([name, command]) => ({ name, act: () => { desk.close(); this.do(command); } }));
     desk.decimals = state.decimals;
+    desk.refresh();
     if (this.closing.onState(state, isNew)) return this.sell.bar();
     if (isNew && state.sheet) desk.sheet(state.sheet, offers[0]);
     else if (isNew && offers.length > 1 && this.isOwn) desk.menu(state.word, () => offers, { wide: true });
