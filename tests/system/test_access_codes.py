@@ -15,7 +15,10 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.hardware.network_printer import NetworkPrinter
 from tests.support.processes.commands import TAPMESH, VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import run, run_ok
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 PAGE = "https://balance.example.org/"
@@ -27,8 +30,15 @@ def scan(staff, zbarimg, picture):
     return subprocess.check_output([zbarimg, "--quiet", "--raw", "--nodbus", picture], text=True).strip()
 
 
-def scan_guest_link(staff, number, *camera):
+def until_guest_link(staff, number):
+    """The link follows the green light."""
+    staff.page.until("document.querySelector('.faces').dataset.light === 'green'")
+    expire_panels()
     staff.reads(f"Wristband {number}, access code")
+
+
+def scan_guest_link(staff, number, *camera):
+    until_guest_link(staff, number)
     link = scan(staff, *camera)
     assert link.startswith(f"{PAGE}#{number.replace('-', '')}")
     staff.choose("Done")
@@ -131,7 +141,7 @@ def test_guest_link_faces_the_guest_and_leaves_when_the_next_order_is_entered(tm
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
     for image, touches in (("first", ["7"]), ("second", ["More", "Top up"])):
-        staff.reads(f"Wristband {till.tap('topup 20', image)['wristband']}, access code")
+        until_guest_link(staff, till.tap("topup 20", image)["wristband"])
         Fingers(staff.page).touch(*touches)
         assert staff.page.run("document.querySelector('.qr').hidden") and "access code" not in staff.text("body")
     second = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "second profile"))
@@ -139,6 +149,8 @@ def test_guest_link_faces_the_guest_and_leaves_when_the_next_order_is_entered(tm
     Fingers(staff.page).touch("20")
     staff.sees("plain", "TOP-UP")
     till.present("third")
+    facing.sees("green", "TOPPED UP")
+    expire_panels()
     facing.page.until("!document.querySelector('.qr').hidden")
     assert scan(facing, require_program("zbarimg"), tmp_path / "screen.png").startswith(f"{PAGE}#")
     facing.reads("Scan this to get your balance back")

@@ -12,6 +12,9 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.hardware.card_terminal import Terminal
 from tests.support.processes.deployment import Reader, create_office, enrol
+from tests.support.processes.panel_clock import hold_panels
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 

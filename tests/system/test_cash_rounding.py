@@ -12,8 +12,11 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CARD_TERMINAL, STALL, VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle
+from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import Program, run, run_ok
 from tests.support.releases import EARLY_RELEASES, unpack
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 

@@ -23,7 +23,10 @@ from tests.support.browser.festival import Visitor
 from tests.support.deadline import DEADLINE_S
 from tests.support.demo import check_case, interrupted_demo, listening_hosts
 from tests.support.processes.commands import TAPMESH
+from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, parse_event, run_ok
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 

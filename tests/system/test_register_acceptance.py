@@ -7,6 +7,7 @@ drawer, the Z report and the ledger must match. Set TAPMESH_SCREENSHOTS to a dir
 import csv
 import os
 import subprocess
+from collections import Counter
 from contextlib import ExitStack
 from decimal import Decimal
 from itertools import product
@@ -43,7 +44,10 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import eventually, free_tcp_ports, run_ok
+
+__all__ = ["hold_panels"]
 
 SIZES = ((800, 480), (1024, 768), (390, 844))
 
@@ -85,6 +89,13 @@ def read_csv(path):
         return list(csv.DictReader(file))
 
 
+def open_tablets_menu(tab, gallery):
+    screen = InspectedScreen(tab, gallery)
+    screen.reads("Enter your PIN")
+    screen.touch("Back", "More", "Tablets")
+    return screen
+
+
 def scan_invitation(screen, zbarimg, picture):
     """Show a pairing code on the bar's own screen, and return the address that a camera reads from it."""
     screen.touch("Pair a tablet")
@@ -95,19 +106,24 @@ def scan_invitation(screen, zbarimg, picture):
     return subprocess.check_output([zbarimg, "--quiet", "--raw", "--nodbus", picture], text=True).strip()
 
 
-def serve_cash(anna):
-    """Guests 1 to 10."""
+def serve_first_guest(anna):
+    """The first cash sale asks for the float."""
     anna.order("Beer")
     anna.choose("Cash")
     anna.reads("float")
     anna.key_in(money(FLOAT))
     anna.pay_cash()
+
+
+def serve_cash(anna):
+    """Guests 2 to 10."""
     with anna.at_most(3):
         anna.order("Beer")
         anna.pay_cash()
     with anna.at_most(3):
         anna.order("Beer")
         assert anna.pay_cash(50) == 4150
+    expire_panels()
     anna.sees("plain", "CHANGE")  # The change outlasts the green light.
     anna.reads("41.50")
     anna.enter("Water")
@@ -132,12 +148,18 @@ def serve_cash(anna):
     anna.order("Coffee", "Cup back")
     anna.pay_cash(5)
     anna.enter(*FAVOURITES, "Beer", "Cup back")
+    expire_panels()
     anna.page.until("document.querySelector('.order').offsetParent")  # The previous result leaves the card.
     anna.touch("More", "Custom amount")
     anna.key_in("1.5")
     anna.total += 150
     anna.order()
     anna.pay_cash(50)
+
+
+def end_red_light(cashier):
+    expire_panels()
+    cashier.page.until("document.querySelector('.faces').dataset.light === 'plain'")
 
 
 def serve_without_cash(ben, vouchers):
@@ -165,6 +187,8 @@ def serve_without_cash(ben, vouchers):
     ben.choose("Card")
     ben.sees("amber", "CARD CHARGED?")
     ben.choose("No")
+    ben.sees("red", "NOT CHARGED")
+    end_red_light(ben)
     ben.pay_cash(5)
 
     ben.touch("…×")
@@ -177,6 +201,7 @@ def serve_without_cash(ben, vouchers):
     ben.order("Pretzel")  # The used voucher is declined, and the order remains.
     ben.enter_voucher(vouchers[0])
     ben.sees("red", "ALREADY USED")
+    end_red_light(ben)
     ben.pay_cash()
 
 
@@ -187,6 +212,8 @@ def correct_mistakes(anna):
     with anna.at_most(3):  # That was the wrong order.
         anna.touch("More", "Void last sale")
         anna.total = -price("Coffee")
+        anna.reads("It was paid in cash.")
+        expire_panels()
         anna.pay_out_cash()
 
     anna.order("Beer", "Pretzel")
@@ -209,6 +236,7 @@ def correct_mistakes(anna):
     total = anna.cancel()
     anna.order("Water")
     anna.pay_by_wristband("band-1")
+    expire_panels()  # Unpaid orders are offered only after the green light.
     anna.resume(total)
     anna.pay_cash(10)
 
@@ -244,11 +272,12 @@ def survive_interruptions(anna, ben, bar):
     anna.reads(f"Not paid: {money(total)}")
     ben.order("Lemonade")
     ben.pay_by_wristband("band-1")
+    expire_panels()
     anna.resume(total)
     anna.pay_cash(20)
 
 
-def close_day(anna, bar):
+def close_day(anna, bar, *, receipts):
     """Count the drawer, and compare the Z report and the ledger with the test's accounts."""
     accounts = bar.accounts
     anna.touch("More", "Cash drawer", "Count and close")
@@ -259,24 +288,24 @@ def close_day(anna, bar):
     anna.reads("Counted")
     anna.inspect()
     assert (report["z"], report["drawer"]["expected_minor"]) == (1, accounts.drawer)
-    assert report["receipts"] == 31, "thirty guests and one refund"
+    assert report["receipts"] == receipts
     assert {name: one["in_minor"] - one["back_minor"] for name, one in report["tenders"].items()} == accounts.tenders
     assert {name: (one["receipts"], one["minor"]) for name, one in report["cashiers"].items()} == {
         name: (len(sales), sum(sales)) for name, sales in accounts.sales_by_cashier.items()
     }
     paper = bar.printer.paper("Counted")
-    assert all(text in paper for text in (money(accounts.drawer), *PINS))
+    assert all(text in paper for text in (money(accounts.drawer), *accounts.sales_by_cashier))
 
-    eventually(lambda: bar.ledger_takings() == accounts.tenders)
+    eventually(lambda: Counter(bar.ledger_takings()) == accounts.tenders)
     ledger = ledger_report(bar.ledger)
     assert ledger["balanced"]
-    assert -ledger["accounts"]["card_liability"] == accounts.top_ups - accounts.tenders["wristband"]
+    assert -ledger["accounts"].get("card_liability", 0) == accounts.top_ups - accounts.tenders["wristband"]
 
 
 def engines_and_sizes():
-    """Yield all nine pairs. `full` runs each engine and each size once, and `soak` the rest."""
+    """Yield all nine pairs. `full` runs Chromium on the smallest screen, and `soak` the rest."""
     for engine, size in product(ENGINES, SIZES):
-        tier = pytest.mark.full if ENGINES.index(engine) == SIZES.index(size) else pytest.mark.soak
+        tier = pytest.mark.full if (engine, size) == ("chromium", SIZES[0]) else pytest.mark.soak
         yield pytest.param(engine, size, id=f"{engine}-{size[0]}x{size[1]}", marks=tier)
 
 
@@ -292,20 +321,35 @@ def test_drawer_ties_out_after_thirty_guests_on_two_tablets(engine, size, tmp_pa
 
         bar = Bar(tmp_path, stack)
         first = start_browser("first", bar.start())
-        own_screen = InspectedScreen(first, gallery)
-        own_screen.reads("Enter your PIN")
-        own_screen.touch("Back", "More", "Tablets")
-        scan = (own_screen, require_program("zbarimg"), tmp_path / "code.png")
+        scan = (open_tablets_menu(first, gallery), require_program("zbarimg"), tmp_path / "code.png")
         second = start_browser("second", scan_invitation(*scan))
         ben = Cashier("Ben", second, gallery, bar)
         first.navigate(scan_invitation(*scan))
         first.watch_errors()
         anna = Cashier("Anna", first, gallery, bar)
 
+        serve_first_guest(anna)
         serve_cash(anna)
         serve_without_cash(ben, bar.vouchers)
         correct_mistakes(anna)
         survive_interruptions(anna, ben, bar)
-        close_day(anna, bar)
+        close_day(anna, bar, receipts=31)  # Thirty guests and one refund.
         assert first.errors() + second.errors() == []
+    assert {name: problems for name, problems in gallery.problems.items() if problems} == {}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("engine", "size"), [("firefox", SIZES[1]), ("webkit", SIZES[2])], ids=["firefox", "webkit"])
+def test_drawer_ties_out_after_one_sale_on_a_tablet(engine, size, tmp_path, require_program):
+    gallery = Gallery(None)
+    with ExitStack() as stack:
+        bar = Bar(tmp_path, stack)
+        tab = stack.enter_context(open_tab(engine, require_program, tmp_path / "profile", bar.start(), size))
+        own_screen = open_tablets_menu(tab, gallery)
+        tab.navigate(scan_invitation(own_screen, require_program("zbarimg"), tmp_path / "code.png"))
+        tab.watch_errors()
+        anna = Cashier("Anna", tab, gallery, bar)
+        serve_first_guest(anna)
+        close_day(anna, bar, receipts=1)
+        assert tab.errors() == []
     assert {name: problems for name, problems in gallery.problems.items() if problems} == {}

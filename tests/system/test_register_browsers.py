@@ -8,6 +8,9 @@ from tests.support.browser.engines import open_tab
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
+from tests.support.processes.panel_clock import hold_panels
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 

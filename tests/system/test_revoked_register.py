@@ -11,7 +11,10 @@ from tests.support.devices.stored_logs import inspect_directory
 from tests.support.processes.commands import DEVICE, DOCTOR, TAPMESH, VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, peer_option, stop
 from tests.support.processes.nodes import until_linked
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import run, run_ok
+
+__all__ = ["hold_panels"]
 
 HAND_IN = "tapmesh device load DIRECTORY"
 
@@ -48,6 +51,8 @@ def test_register_closes_stays_closed_and_hands_in_its_sales(tmp_path, programs,
     run_ok(VENUE, "revoke", "Lost", "--venue", office, "--cut", "none")
     load_bootstrap_bundle(office, peer.directory)
     assert HAND_IN in lost.program.until("refused")["reason"]
+    staff.reads("was cancelled and not charged")
+    expire_panels()
     staff.sees("amber", "CLOSED")
     staff.reads(HAND_IN)
     for order in ("cash", "card", "sale 5", "topup 20", "void", "refund 5"):

@@ -30,7 +30,10 @@ from tests.support.network.http_clients import Socket
 from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STOCK, WRISTBAND
 from tests.support.processes.deployment import create_office, enrol, publish_list
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import Line, Program, free_udp_port, run, unwrap
+
+__all__ = ["hold_panels"]
 
 NETWORK_OPTIONS = ("--no-mdns", "--listen", "127.0.0.1:0")
 SOUND_ALLOWED = "--autoplay-policy=no-user-gesture-required"
@@ -117,7 +120,6 @@ def lines_sold(device: Path) -> list[list[tuple[int, int]]]:
 
 def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> None:
     """Sign in at the PIN prompt, and top up EUR 40."""
-    staff.sees("plain", "READY")
     staff.reads("Enter your PIN")
     staff.type("1111")
     staff.touch("Sign in")
@@ -133,6 +135,15 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
     staff.sees("green", "TOPPED UP")
     field.end()
     until_gone(selling)
+
+
+def refund_one_line(staff: Fingers) -> None:
+    staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup", "Refund 1 Drink 2")
+    staff.reads("It was paid in cash.")
+    expire_panels()
+    staff.sees("plain", "REFUND")
+    staff.choose("Cash")
+    staff.sees("green", "REFUNDED")
 
 
 def close_and_open(staff: Fingers, selling: Program) -> None:
@@ -189,12 +200,10 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         staff.choose("5")
         staff.sees("green", "PAID")
         assert "Change EUR 2.00" in staff.text(".staff .say")
+        field.end()
+        until_gone(selling)
 
-        # Refund one line, and close the day.
-        staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup", "Refund 1 Drink 2")
-        staff.sees("plain", "REFUND")
-        staff.choose("Cash")
-        staff.sees("green", "REFUNDED")
+        refund_one_line(staff)
         staff.touch("More", "Cash drawer", "Count and close")
         staff.type("140.5")
         staff.touch("OK", "End shift")

@@ -9,7 +9,10 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import STAFF, TAPMESH
 from tests.support.processes.deployment import Reader, create_office, enrol, peer_option, publish_list
 from tests.support.processes.nodes import until_note
+from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import Program
+
+__all__ = ["hold_panels"]
 
 SLOW_READER = "tests.support.devices.clocks:slow_reader"
 

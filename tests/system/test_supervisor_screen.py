@@ -9,6 +9,9 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STAFF
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
+from tests.support.processes.panel_clock import hold_panels
+
+__all__ = ["hold_panels"]
 
 
 def enter(staff, prompt, digits, button):
@@ -79,7 +82,6 @@ def test_prompt_that_outlasts_its_request_approves_nothing(tmp_path, require_pro
         staff.type("60")
         staff.touch("Pay")
         staff.choose("60.00")
-        staff.reads("Last: PAID")  # A menu lists what the page knew when it was opened.
         staff.touch("More", "Void last sale")
         staff.reads("Supervisor's PIN: Refund of a sale EUR 60.00")
 

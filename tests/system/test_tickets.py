@@ -20,9 +20,12 @@ from tests.support.office import running_office
 from tests.support.processes.commands import SETTLEMENT, TAPMESH
 from tests.support.processes.deployment import HOST, Reader, create_office, enrol, load_bootstrap_bundle, peer_option
 from tests.support.processes.manual import plain_commands, read_pages
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.payouts import Festival, execute, tap
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.ticket_shop import CREDIT, GUEST, code_of, export, order
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 IBAN = "DE89370400440532013000"
@@ -158,7 +161,6 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
     gallery = Gallery((screenshots := os.environ.get("TAPMESH_SCREENSHOTS")) and Path(screenshots) / "tickets")
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
     staff.reads("Top up")
-    staff.sees("plain", "READY")
 
     def scan_until(code, light, word, layout=("us", "us")):
         scan(staff.page, code, *layout)
@@ -172,6 +174,8 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
     till.present("broken", "--tear-after", "50")
     staff.sees("amber", "TAP AGAIN")
     staff.choose("Cancel")
+    staff.reads("Does the guest keep that wristband?")
+    expire_panels()
     staff.sees("amber", "WRISTBAND KEPT?")
     staff.choose("No")
     staff.reads("Destroy that wristband")

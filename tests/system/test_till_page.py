@@ -25,8 +25,11 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
+from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.settlement.report_text import section
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glass;Bar A\nCup;2;;;\nGlass;3;;;\n"

@@ -8,7 +8,10 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import free_tcp_ports
+
+__all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 
@@ -55,6 +58,12 @@ def submit(staff, *products):
     staff.sees("plain", "TO PAY")
 
 
+def end_green_light(staff):
+    """Unpaid orders are offered only after it."""
+    staff.page.until("document.querySelector('.faces').dataset.light === 'green'")
+    expire_panels()
+
+
 def has_unpaid_order(staff):
     staff.touch("More")
     staff.reads("Receipts")
@@ -83,6 +92,7 @@ def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(regis
     submit(staff, "Water")
     staff.choose("5")
     assert register.paid() == 200
+    end_green_light(staff)
     staff.choose("Resume")
     staff.reads("1 x EUR 1.50")
     bar.program.kill()
@@ -200,6 +210,7 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
 
     staff.touch("More", "Discount", "On the house", "Pay")
     assert register.paid() == 0
+    end_green_light(staff)
     staff.reads("Not paid: 5.00 · 1 Beer")
     staff.choose("Discard")
 
@@ -207,6 +218,8 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
     staff.touch("Cup back")
     staff.reads("Add −4.00 to this order")  # It would complete the sale, so it needs a touch of its own.
     staff.choose("Cancel")
+    staff.sees("plain", "CANCELLED")
+    expire_panels()
     staff.choose("−")
     staff.choose("Discard")
 
@@ -215,6 +228,7 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
     staff.choose("Cancel")
     staff.touch("Pay")
     assert register.paid() == 0
+    end_green_light(staff)
     staff.reads("Not paid: 5.00 · 1 Beer")  # The gift did not make the beer free.
     staff.choose("Discard")
 
@@ -248,7 +262,6 @@ def test_second_tab_is_its_own_screen_even_if_duplicated_or_its_storage_is_damag
     }
     localStorage.screens = "{}";""")
     ben.page.reload()
-    ben.sees("plain", "READY")  # A touch is ignored just as CANCELLED disappears.
     ben.choose("Discard")
     assert not has_unpaid_order(ben)
 
@@ -265,6 +278,7 @@ def test_order_that_is_too_large_returns_and_a_quantity_can_be_taken_off(registe
     choose_quantity()
     staff.touch("Beer", "Beer", "Pay")
     staff.reads("order is too large")
+    expire_panels()
     choose_quantity()
     staff.touch("−")
     submit(staff)

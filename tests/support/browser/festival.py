@@ -6,6 +6,11 @@ from tests.support.browser.chromium import Page
 from tests.support.browser.tab import BrowserError
 from tests.support.browser.touch_screen import Fingers
 
+_RECORD_LIGHTS = """((faces, { dataset }) => {
+  dataset.lights = "";
+  new MutationObserver(() => { dataset.lights += faces.dataset.light }).observe(faces, { attributes: true });
+})(document.querySelector(".faces"), document.body)"""
+
 
 class MousePage(Page):
     def touch_at(self, x, y):
@@ -54,7 +59,7 @@ class Visitor:
 
     @property
     def phone(self):
-        return self.screen("The courier's phone")
+        return Fingers(Frame(self.page, "The courier's phone"), connects=False)
 
     def click(self, control):
         selector = f'[data-control="{control}"]:not([aria-disabled=true])'
@@ -128,9 +133,11 @@ class Visitor:
 
     def pay(self, register, buttons, wristband, light="green"):
         self.order(register, *buttons)
+        frame = self.screen(register).page
+        frame.run(_RECORD_LIGHTS)  # The demo's panels expire in real time.
         self.follow(f"tap {register}", wristband)
         self.look(f"{light} at {register}")
-        self.screen(register).page.until(f"document.querySelector('.faces').dataset.light === {light!r}")
+        frame.until(f"document.body.dataset.lights.includes({light!r})")
 
     def play_guide(self):
         """Top up 50.00, and buy for 9.00 and 6.50 at Main Bar and for 9.00 at Beach Bar. Yield each finished step."""

@@ -9,13 +9,18 @@ from tests.support.browser.tab import Tab
 
 _FIND: Final = """[...document.querySelectorAll("button")].find((button) => button.offsetParent && !button.disabled
   && [button.firstElementChild, button].some((label) => label?.textContent.trim() === WORDS))"""
+_HAS_STATE: Final = "document.querySelector('.guest .word span').getAttribute('elementtiming')"
+"""The headline carries the number of the reader's state."""
 TOUCH_GUARD_MS: Final = 260
 """The page ignores touches for about this long after its panel changes."""
 
 
 class Fingers:
-    def __init__(self, page: Tab) -> None:
+    def __init__(self, page: Tab, *, connects: bool = True) -> None:
+        """Wait for the reader's first state, before which the page loses commands, unless it never `connects`."""
         self.page = page
+        if connects:
+            page.until(_HAS_STATE)
 
     def touch(self, *buttons: str) -> None:
         """Touch the buttons with these labels in order, waiting until each is visible and enabled."""

@@ -33,6 +33,7 @@ from importlib import import_module
 from importlib.metadata import entry_points
 from pathlib import Path
 
+from tests.support.processes import held_panels
 from tests.support.processes.subcommand import run_subcommand
 
 _REQUEST_BYTES_MAX = 1 << 20
@@ -126,6 +127,7 @@ def _set_up_child(request, streams: list[int], namespace: int) -> None:
     for module, limit in DISK_SPEED_LIMITS:
         if module in sys.modules:
             setattr(sys.modules[module], limit, math.inf)
+    held_panels.install()
 
 
 def serve(requests: socket.socket, lifeline: int) -> Callable[[], object]:

@@ -192,7 +192,8 @@ class Program:
                 silence.add_note(f"waiting for {events}; the last events were {self.seen[-8:]}")
                 raise
             if not text:
-                raise AssertionError(f"ended before {events}: {self.seen} {self.stderr.read()}")
+                code = self.wait()  # Only then is its standard error complete.
+                raise AssertionError(f"ended before {events}, with code {code}: {self.seen} {self.stderr.read()}")
             line = parse_event(text)
             self.seen.append(line)
             if line["event"] in events:

@@ -70,7 +70,7 @@ async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, requir
             tablet.touch("Pay")
             tablet.page.call("Page.reload")
             tablet.sees("plain", "READY")
-            late = Fingers(browser.open(invited[0]))
+            late = Fingers(browser.open(invited[0]), connects=False)
             late.reads("This screen is not connected")
             assert bar.run(request.replace("WISH", "'out 1'") + ".then((answer) => answer.status)") == 200
             tablet.reads("This screen is not connected")
