@@ -28,7 +28,7 @@ from reader.orders.intent import OpenIntent
 from reader.program.app import COMMANDS_WAITING_MAX, identity_of
 from reader.program.disk_check import monitor_disk
 from reader.program.journal import open_journal
-from reader.program.tap_loop import TapLoop, no_card_terminal
+from reader.program.tap_loop import TapLoop
 from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Screen
 from reader.tap.venue_views import VenueViews
@@ -121,8 +121,15 @@ class Bar:
                 journal = await open_journal(device)
                 left_open = journal.open_intents
                 identity = identity_of(device)
+                # Scripts send the card terminal's results themselves.
                 terminal = TapLoop(
-                    counter, journal, venue, identity, counter, machine.surroundings, ask_card_terminal=no_card_terminal
+                    counter,
+                    journal,
+                    venue,
+                    identity,
+                    counter,
+                    machine.surroundings,
+                    ask_card_terminal=lambda request: None,
                 )
                 send, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)
                 try:
