@@ -49,7 +49,7 @@ def test_only_the_upgrade_page_has_history():
 
 
 def test_changelog_and_upgrade_page_name_the_same_releases():
-    releases = re.findall(r"^## (.+)", (TREE / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
+    releases = re.findall(r"^## (?!Unreleased$)(.+)", (TREE / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
     assert releases == re.findall(
         r"^\| (\S+) \| `0\.", (DOCS / "operating/upgrading.md").read_text("utf-8"), re.MULTILINE
     )
