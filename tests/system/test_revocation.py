@@ -76,6 +76,7 @@ class Night:
 
 
 @pytest.mark.proves("M7")
+@pytest.mark.quick
 def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: Path) -> None:
     night = Night(tmp_path)
     with ExitStack() as stack:

@@ -20,7 +20,7 @@ SLOW_TESTS = "tests/slow_tests.txt"
 """A node id per line, or a module's path if it has no quick test."""
 LONG_S = 15
 """Shorter tests stay beside the others of their module, with which they share fixtures."""
-SLOW_CPU_S = 0.15
+SLOW_CPU_S = 0.1
 ONLY_TEST_CPU_S = 0.6
 """A module's cheapest test stays quick up to this cost, so that `make test` reaches most modules."""
 
