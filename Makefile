@@ -31,7 +31,7 @@ play: environment ## A small festival to play in a browser, until Ctrl-C
 demo: environment ## Four bars, a cloned wristband, a courier and idempotent settlement, in about a minute
 	@$(BIN)/tapmesh demo $(ARGS)
 
-test: environment ## Test every subsystem, in under four minutes on two cores; ARGS='-n0 --pdb' runs serially
+test: environment ## Test every subsystem, in about two minutes on two cores; ARGS='-n0 --pdb' runs serially
 	$(BIN)/python $(PYTEST) $(QUICK_TESTS) $(ARGS)
 
 test-full: environment ## The slower tests: a few seeds per sweep, whole evenings, and properties with more examples
