@@ -11,8 +11,8 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
-from importlib.machinery import ModuleSpec
-from importlib.util import find_spec
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -37,7 +37,7 @@ class AliasFinder:
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if (current := current_path(name)) != name:
-            return find_spec(current) and ModuleSpec(name, _MovedModuleLoader())  # type: ignore[arg-type]
+            return _alias_spec(name, current)
         if name in RENAMED:
             for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
                 if (spec := finder.find_spec(name, path, target)) is not None:
@@ -46,16 +46,28 @@ class AliasFinder:
         return None
 
 
+def _alias_spec(name: str, current: str) -> ModuleSpec | None:
+    # A finder runs under the global import lock, so importing the packages of `current` here could deadlock.
+    directory = Path(__file__).parent.joinpath(*current.split(".")[1:-1])
+    if (found := PathFinder.find_spec(current, [str(directory)])) is None:
+        return None
+    spec = ModuleSpec(name, _MovedModuleLoader(), origin=found.origin)  # type: ignore[arg-type]
+    spec.submodule_search_locations = found.submodule_search_locations
+    return spec
+
+
 # Neither loader inherits from `importlib.abc.Loader`: importing that module would slow down every command.
 
 
 class _MovedModuleLoader:
-    def create_module(self, spec: ModuleSpec) -> None:
-        return None
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        """Return the loaded module itself. Another thread would keep a placeholder that it found in `sys.modules`."""
+        module = import_module(current_path(spec.name))
+        self._own_spec = module.__spec__
+        return module
 
     def exec_module(self, module: ModuleType) -> None:
-        # The import system returns whatever is in `sys.modules` after this call.
-        sys.modules[module.__name__] = import_module(current_path(module.__name__))
+        module.__spec__ = self._own_spec  # The import system has just replaced it with that of the alias.
 
 
 class _OldNamesLoader:

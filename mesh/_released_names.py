@@ -40,6 +40,8 @@ MOVED_MODULES: Final[dict[str, str]] = {
     "mesh.core.ticket_code": "mesh.payments.formats.ticket_code",
     "mesh.core.wristband_id": "mesh.payments.formats.wristband_id",
     "mesh.courier.cli": "mesh.commands.courier",
+    "mesh.courier.payments": "mesh.payments.courier",
+    "mesh.courier.payments.cli": "mesh.commands.courier",
     "mesh.courier.server": "mesh.payments.courier.server",
     "mesh.entries": "mesh.payments.entries",
     "mesh.shell.authority": "mesh.shell.identity.authority",

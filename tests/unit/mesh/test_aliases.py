@@ -51,6 +51,43 @@ assert not [name for name, one in sys.modules.items() if one.__name__.startswith
     subprocess.run([sys.executable, "-W", "error", "-c", program], check=True)
 
 
+def test_threads_that_wait_for_an_old_path_get_the_loaded_module():
+    program = """
+import importlib._bootstrap, sys, threading, mesh.core
+from concurrent.futures import ThreadPoolExecutor
+
+def use():
+    from mesh.core.siret import parse_siren
+    return parse_siren
+
+def pause_until_the_other_thread_waits(event, arguments):
+    if event == "exec" and arguments[0].co_filename.endswith("siret.py"):
+        other.append(pool.submit(use))
+        lock = importlib._bootstrap._get_module_lock("mesh.core.siret")
+        while not lock.waiters and not other[0].done():
+            threading.Event().wait(0.001)
+
+other = []
+with ThreadPoolExecutor() as pool:
+    sys.addaudithook(pause_until_the_other_thread_waits)
+    assert use() is other[0].result()
+"""
+    subprocess.run([sys.executable, "-W", "error", "-c", program], check=True)
+
+
+def test_an_old_path_can_be_inspected_and_loaded_lazily():
+    program = """
+import importlib.util, sys
+assert importlib.util.find_spec("mesh.views").submodule_search_locations[0].endswith("views")
+spec = importlib.util.find_spec("mesh.core.currency")
+spec.loader = importlib.util.LazyLoader(spec.loader)
+sys.modules[spec.name] = currency = importlib.util.module_from_spec(spec)
+spec.loader.exec_module(currency)
+assert currency.Currency and currency.__spec__.name == "mesh.payments.formats.currency"
+"""
+    subprocess.run([sys.executable, "-W", "error", "-c", program], check=True)
+
+
 def test_a_pickle_that_names_an_old_class_loads():
     assert pickle.loads(b"cmesh.views.cards\nCardsView\n.") is import_module("mesh.views.cards").CardsView
 
