@@ -26,7 +26,7 @@ from mesh.payments.service.bootstrap_import import submit_bootstrap
 from mesh.payments.service.entry_loader import LoadResult, load_entries
 from mesh.payments.storage.quarantine import QUARANTINED_NAME
 from mesh.payments.storage.salvage import LEDGER_FILE, is_database
-from mesh.payments.storage.stores import STORE_FILES
+from mesh.payments.storage.stores import STORE_FILES, find_lost_entries, find_page_damage
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import Identity, load_identity, read_device_certificates
 from mesh.shell.storage.bootstrap import import_bootstrap
@@ -52,7 +52,7 @@ def load_command(starter: Path, directory: Path) -> None:
     """
     receiver = load_identity(_device_directory(directory))
     if os.path.isdir(starter) or is_database(starter):  # noqa: PTH112 - `Path.is_dir` raises without permission
-        _load_files(_find_files(_device_directory(starter)), receiver)
+        _load_files(_device_directory(starter), receiver)
     elif entries := _load_bundle(starter, receiver):
         echo(f"Imported {format_entries(entries, 'new')}.")
     else:
@@ -97,7 +97,8 @@ def _find_files(source: Path) -> list[Path]:
     return [source / name for name in found]
 
 
-def _load_files(files: list[Path], receiver: Identity) -> None:
+def _load_files(source: Path, receiver: Identity) -> None:
+    files = _find_files(source)
     if receiver.certificate.roles == {Role.SETTLEMENT}:
         raise LocalError(
             "a ledger accepts entries only by upload; nothing was changed. Pass a gateway's directory or the office's "
@@ -113,6 +114,9 @@ def _load_files(files: list[Path], receiver: Identity) -> None:
     echo_lines(_cutoff_advice(result, venue))
     if result.new and venue is not None:
         report_unpublished(venue, subject="entries")
+    damage = {text for path in files for text in find_page_damage(path)} - result.problems
+    echo_lines(f"Warning: {text}" for text in sorted(damage))
+    result.problems.update(find_lost_entries(source))
     if failures := list(_failures(result)):
         raise PeerError(f"not everything was loaded. {'. '.join(failures)}. Keep the source, which was not changed")
 

@@ -38,6 +38,7 @@ from mesh.payments.service.program import UnknownZone, choose_zone, clock_warnin
 from mesh.payments.service.settings import SETTINGS_FILE
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.service.status_text import format_duration, format_size
+from mesh.payments.storage.stores import find_lost_entries
 from mesh.shell.identity.enrolment import REQUEST_FILE
 from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
 from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, require_not_lost
@@ -145,6 +146,10 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
         except StorageError as error:
             checks.append(from_error(name, error))
         else:
+            if name == OWN_FILE and (lost := find_lost_entries(device.directory)):
+                todo = "keep a copy of the files, then start it near the other devices: they return what had synced"
+                checks.append(Diagnosis(name, Severity.BAD, lost[0], todo))
+                continue
             text = f"{entries:,} log entries, {format_size(size)}, intact"
             checks.append(Diagnosis(name, Severity.GOOD, text, facts={"file": name, "entries": entries, "bytes": size}))
     if isinstance(device.identity, Identity) and isinstance(device.stored, TapmeshError) and is_ready(checks):

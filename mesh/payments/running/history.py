@@ -49,7 +49,7 @@ class OwnHistory:
         signed = {log_id for log_id, log in self._stored.items() if self._is_author(log.genesis)}
         self._returned_logs = signed - self._own_store
         head = self.mark.head
-        if head is not None and (head.log_id not in self._stored or head_of(self._stored[head.log_id]).seq < head.seq):
+        if head and self.mark.is_ahead_of(lambda log: head_of(self._stored[log]).seq if log in self._stored else -1):
             lost = (*self.mark.lost, head)[-LOST_HEADS_MAX:]
             self.high_water.update(lambda mark: replace(mark, head=None, lost=lost, must_skip=True))
         if self.mark.head is None and (own := [log for log in self.money_logs() if log.log_id in self._own_store]):

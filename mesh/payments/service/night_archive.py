@@ -11,8 +11,10 @@ from typing import Final
 from mesh.core.kinds import Role
 from mesh.errors import TapmeshError
 from mesh.payments.archive.archive import CheckedArchive, Progress, write_archive
+from mesh.payments.entries.night import NIGHT_ENDERS
 from mesh.payments.service.night_end import end_night
 from mesh.payments.service.status_socket import live_status
+from mesh.payments.storage.stores import open_stores
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
@@ -49,6 +51,9 @@ def archive_night(
 ) -> ArchivedNight:
     """Archive and end a night, or raise `NotArchived`. `place` maps the default file name to the path to create."""
     identity, live = load_identity(directory), live_status(directory)
+    if Role.SETTLEMENT in holdings.certificate.roles and holdings.certificate.roles & NIGHT_ENDERS:
+        with open_stores(directory):  # The holdings are its ledger, but `end_night` needs intact stores.
+            pass
     report = night_report(holdings, unix_ms(), live, number, closing=True)
     review(report)
     night = find_nights(holdings.views)[report.night - 1]

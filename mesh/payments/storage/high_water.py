@@ -47,6 +47,10 @@ class HighWaterMark:
     lost: tuple[KnownHead, ...] = ()
     """Earlier values of `head` that own.db lacked."""
 
+    def is_ahead_of(self, held_seq: Callable[[bytes], int]) -> bool:
+        """`held_seq` returns the last seq up to which a log is stored without a gap, or -1."""
+        return self.head is not None and held_seq(self.head.log_id) < self.head.seq
+
     def after(self, batch: EntryBatch) -> HighWaterMark:
         """Return the mark after the device has committed a batch to a money log."""
         receipt, z = self.receipt, self.z

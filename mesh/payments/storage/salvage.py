@@ -38,6 +38,10 @@ _BRANCHES: Final = "SELECT log, number, from_seq, prev, attached FROM branch WHE
 _PLACES: Final = "SELECT number, log, branch, first_seq, last_seq - first_seq + 1 FROM run WHERE number >= ? ORDER BY 1"
 _INDEXED_PLACES: Final = "SELECT number, log, branch, first_seq, 0 FROM run INDEXED BY run_place"
 _BATCH: Final = "SELECT branch, first_seq, last_seq, entries, tip FROM run WHERE number = ?"
+_HEADS: Final = (
+    "SELECT (SELECT last_seq FROM run WHERE log = branch.log AND branch = branch.number ORDER BY first_seq DESC) "
+    "FROM log JOIN branch ON branch.log = log.number WHERE log_id = ? AND attached"
+)
 _LEDGER_HEIGHTS: Final = "SELECT log, max(seq) + 1 FROM head WHERE log >= ? GROUP BY log ORDER BY log"
 _LEDGER_ENTRIES: Final = "SELECT seq, data FROM entry WHERE seq >= ? AND log = ? ORDER BY seq"
 _READ_ERRORS: Final = (apsw.Error, UnicodeError)
@@ -152,6 +156,9 @@ class SourceFile:
         """Report the findings of SQLite's integrity check of a store, and a schema that this program does not know."""
         if (version := self._db.pragma("user_version")) != SCHEMA_VERSION:
             self._report(f"has schema version {version}, but this program requires {SCHEMA_VERSION}")
+        self._db.pragma("writable_schema", "reset")  # Otherwise, SQLite skips a malformed table definition.
+        self._query("SELECT 1 FROM log LIMIT 0", (int,))
+        self._db.config(apsw.SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1)
         for (text,) in self._query("PRAGMA integrity_check(10)", (str,)):
             if text != "ok":
                 self._report(f"fails SQLite's integrity check: {text}")
@@ -159,6 +166,10 @@ class SourceFile:
     def log_rows(self) -> dict[int, tuple[bytes, bytes]]:
         """Return the id and the genesis of each log in a store, by its number."""
         return {number: (log_id, genesis) for number, log_id, genesis in self._scan(_LOGS, (int, bytes, bytes))}
+
+    def held_seq(self, log_id: bytes) -> int:
+        """Return the last seq up to which a store claims to have a log without a gap, or -1."""
+        return max((seq for (seq,) in self._query(_HEADS, (int,), log_id)), default=-1)
 
     def branches(self) -> Iterator[BranchRow]:
         return map(BranchRow._make, self._scan(_BRANCHES, (int, int, int, bytes, int)))
@@ -218,7 +229,7 @@ class SourceFile:
         if next_seq < length:
             self._report(_INCOMPLETE)
 
-    def _query(self, sql: str, types: tuple[type, ...], *values: int) -> list[Any]:
+    def _query(self, sql: str, types: tuple[type, ...], *values: int | bytes) -> list[Any]:
         """Return a query's well-formed rows, up to the first damaged page."""
         rows: list[Any] = []
         try:

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final, TypeVar
@@ -18,9 +18,12 @@ from typing import Any, Final, TypeVar
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.core.chain import parse_genesis, split_batch
 from mesh.core.entry import entry_id
-from mesh.errors import LocalError, PeerError, StorageError
+from mesh.core.kinds import SELLING
+from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
+from mesh.payments.storage.high_water import HIGH_WATER_FILE, HighWaterFile
+from mesh.payments.storage.salvage import SourceFile
 from mesh.payments.storage.surviving import copy_surviving
-from mesh.shell.identity.keys import ROOT_FILE, read_certificate
+from mesh.shell.identity.keys import ROOT_FILE, read_certificate, read_device_certificates
 from mesh.shell.storage.damage import MARKER_SUFFIX, require_not_lost
 from mesh.shell.storage.replay import LogReplay
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
@@ -33,6 +36,8 @@ DAMAGE_ADVICE: Final = "Keep a copy of the device's files, and run 'tapmesh doct
 """The code and the remedy of the warning in `status` and `night`."""
 _CHECKED_BYTES_MAX: Final = 8 << 20
 """Up to this size, checking every page takes milliseconds. In a larger file, damage shows where it is read."""
+_REPLAYED_BYTES_MAX: Final = 1 << 20
+"""The same for checking every hash link."""
 _LONG_BATCHES: Final = "SELECT last_seq - first_seq + 1, entries, tip FROM run WHERE length(entries) > 3900"
 """The rows that may end in an overflow page, whose contents SQLite cannot check."""
 _NAMED_GAPS_MAX: Final = 5
@@ -73,7 +78,20 @@ class _CheckedStore(BatchStore):
                 self.check()
                 if not all(_ends_at_tip(*row) for row in self._execute(_LONG_BATCHES)):
                     raise StoreDamaged(f"{path} is damaged (a batch has lost its end); the file was not modified")
+                if self._db.pragma("page_count") * self._db.pragma("page_size") <= _REPLAYED_BYTES_MAX:
+                    self.check_logs()
             on_error.pop_all()
+
+    def check_logs(self, root: VenueRoot | None = None) -> None:
+        """Check every hash chain, and with `root`, every certificate."""
+        with self.snapshot():
+            for log in self.logs():
+                try:
+                    if root is not None:
+                        parse_genesis(log.genesis, root)
+                    deque(LogReplay(self, log).batches(), maxlen=0)
+                except PeerError as error:
+                    raise StoreDamaged(f"{self.path}: log {log.log_id.hex()} is corrupt ({error})") from error
 
 
 def _ends_at_tip(count: Any, blob: Any, tip: object) -> bool:
@@ -101,14 +119,42 @@ def require_store(directory: Path) -> None:
 
 def check_store(path: Path, root: VenueRoot) -> None:
     """Read a whole store. Raise `StoreDamaged` unless all its pages and hash chains are valid."""
-    with closing(_CheckedStore(path)) as store, store.snapshot():
+    with closing(_CheckedStore(path)) as store:
         store.check()
-        for log in store.logs():
-            try:
-                parse_genesis(log.genesis, root)
-                deque(LogReplay(store, log).batches(), maxlen=0)
-            except PeerError as error:
-                raise StoreDamaged(f"{path}: log {log.log_id.hex()} is corrupt ({error})") from error
+        store.check_logs(root)
+
+
+def find_page_damage(path: Path) -> list[str]:
+    """Return the findings of SQLite's checks of a small store. They need not affect any entry."""
+    problems: list[str] = []
+    with closing(SourceFile(path, problems.append)) as source:
+        if source.is_store and path.stat().st_size <= _CHECKED_BYTES_MAX:
+            source.check()
+    return problems
+
+
+def find_lost_entries(directory: Path) -> list[str]:
+    """Report if a register's readable stores are behind its high-water mark, until the register has dealt with that."""
+    try:
+        certificate = read_device_certificates(directory)[1]
+    except (TapmeshError, OSError):
+        return []
+    mark = HighWaterFile(directory, certificate.log_key).mark  # Before the stores, because the device may be running.
+    # Any program that opens the device moves the head to `lost`, but only the register tells its staff.
+    heads = (mark.head, *mark.lost[-1:]) if mark.must_skip else (mark.head,)
+    errors: list[str] = []
+
+    def held_seq(log_id: bytes) -> int:
+        seqs = [-1]
+        for path in store_paths(directory):
+            with closing(SourceFile(path, errors.append)) as source:
+                seqs.append(source.held_seq(log_id))
+        return max(seqs)
+
+    if certificate.roles & SELLING and any(replace(mark, head=head).is_ahead_of(held_seq) for head in heads):
+        text = f"it is behind {HIGH_WATER_FILE}, so its -wal file is lost or damaged, or it was restored from a backup"
+        return [] if errors else [f"this register's latest entries are missing from {directory / OWN_FILE}: {text}"]
+    return []
 
 
 @contextmanager
@@ -140,14 +186,14 @@ def _open_or_salvage(path: Path, stores: Stores, stack: ExitStack) -> BatchStore
 
 def read_surviving(directory: Path, read: Callable[[Stores], _Result]) -> tuple[_Result, list[str]]:
     """Return the result of `read`, and the damage, which the caller must report. `read` is repeated if it meets any."""
-    try:
-        with open_stores(directory) as stores:
+    if not (lost := find_lost_entries(directory)):
+        with suppress(StorageError, PeerError), open_stores(directory) as stores:
             return read(stores), []
-    except (StorageError, PeerError):
-        with open_stores(directory, salvage=True) as stores:
-            try:
-                return read(stores), stores.problems
-            except LocalError as error:
-                if not stores.problems:
-                    raise
-                raise StoreDamaged(f"{'; '.join(stores.problems)}. In the readable part, {error}") from error
+    with open_stores(directory, salvage=True) as stores:
+        stores.problems += lost
+        try:
+            return read(stores), stores.problems
+        except LocalError as error:
+            if not stores.problems:
+                raise
+            raise StoreDamaged(f"{'; '.join(stores.problems)}. In the readable part, {error}") from error

@@ -28,10 +28,10 @@ from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Entry, decode_entry, entry_id
 from mesh.errors import PeerError
 from mesh.payments.entries.table import validation_error
 from mesh.payments.storage.salvage import BatchPlace, BranchRow, SourceFile
-from mesh.payments.storage.stores import NotFoundInStore, store_paths
+from mesh.payments.storage.stores import NotFoundInStore, find_lost_entries, store_paths
 from mesh.payments.storage.verify_cutoffs import CutoffChecker, LogPastCutoff
 from mesh.payments.views.wristbands.evidence import verify_proof
-from mesh.shell.storage.store import StoredBatch
+from mesh.shell.storage.store import OWN_FILE, StoredBatch
 
 FINDINGS_MAX: Final = 1000
 _BATCH_ENTRIES: Final = 512
@@ -111,6 +111,7 @@ def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | 
             f"no store found at {path}: pass a device directory, or a copy of its own.db or replica.db"
         )
     report, cutoffs = VerificationReport(), CutoffChecker(root)
+    report.add([StoreFinding(OWN_FILE, None, None, None, Blame.FILE, text) for text in find_lost_entries(path)])
     with ThreadPoolExecutor(max_workers=max(1, os.cpu_count() or 1)) as pool:
         for file in paths:
             problems: list[str] = []

@@ -95,16 +95,22 @@ class LogReplay:
             raise BrokenStoredChain("a branch forks from an entry that is not stored")
 
     def read(self, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
-        """Yield the stored entries in a range of seqs, whether or not they are covered."""
+        """Yield the stored entries in a range of seqs, covered or not. Raises `PeerError` for a broken chain."""
         log_id = self.log.log_id
         for branch in self.log.branches:
             segment = Segment(branch.number, max(first_seq, branch.from_seq), min(last_seq, branch.head.seq))
             if segment.first_seq > segment.last_seq:
                 continue
+            seq, prev = segment.first_seq, None
             for rows in _group_rows(self.store.stored_batches(log_id, segment)):
-                start = rows[0].first_seq
-                entries = split_batch(rows[-1].last_seq - start + 1, b"".join([row.blob for row in rows]))
-                yield validate_batch(log_id, entries[max(0, first_seq - start) : last_seq - start + 1])
+                batch = self._decode(rows, seq)
+                if batch.first_seq != seq or prev not in {None, batch.prev}:
+                    break
+                excess = batch.last_seq - last_seq
+                yield validate_batch(log_id, batch.entries[:-excess]) if excess > 0 else batch
+                seq, prev = batch.last_seq + 1, batch.tip_id
+            if seq <= segment.last_seq and self.log in self.store.logs():  # A running device may have joined branches.
+                raise BrokenStoredChain(f"its chain breaks at seq {seq}")
 
     def pop_branches(self) -> list[Branch]:
         """Return the stored branches with the positions that :meth:`batches` has passed, and forget those."""
@@ -136,17 +142,23 @@ class LogReplay:
             if branch == number and known.from_seq <= seq <= known.head.seq:
                 del self._fork_points[branch, seq]
 
+    def _decode(self, rows: Sequence[StoredBatch], first_seq: int = 0) -> EntryBatch:
+        """Return the entries from `first_seq` on. Their hash links must lead to the tips that the rows state."""
+        start = rows[0].first_seq
+        entries = split_batch(rows[-1].last_seq - start + 1, b"".join([row.blob for row in rows]))
+        first_seq = min(max(start, first_seq), rows[0].last_seq)
+        batch = validate_batch(self.log.log_id, entries[first_seq - start :])
+        for row in rows:
+            if batch.first_seq != first_seq or row.tip != batch.ids[row.last_seq - first_seq]:
+                raise BrokenStoredChain(f"the batch at seq {row.first_seq} does not match its row's metadata")
+        return batch
+
     def _validate(self, rows: Sequence[StoredBatch]) -> EntryBatch:
-        first = rows[0]
-        entries = split_batch(rows[-1].last_seq - first.first_seq + 1, b"".join([row.blob for row in rows]))
-        batch = validate_batch(self.log.log_id, entries)
+        first, batch = rows[0], self._decode(rows)
         tips = self._tips_before(first.branch, batch.first_seq, batch.prev)
         if len(tips) == 1 and first.first_seq < first.last_seq:
             tips.append(Position(batch.first_seq, batch.ids[0]))
-        for row in rows:
-            if first.first_seq != batch.first_seq or row.tip != batch.ids[row.last_seq - first.first_seq]:
-                raise BrokenStoredChain(f"the batch at seq {row.first_seq} does not match its row's metadata")
-            tips.append(Position(row.last_seq, row.tip))
+        tips.extend(Position(row.last_seq, row.tip) for row in rows)
         for (branch, seq), prev in list(self._fork_points.items()):
             if branch == first.branch and batch.first_seq <= seq <= batch.last_seq:
                 if batch.ids[seq - batch.first_seq] != prev:

@@ -17,7 +17,7 @@ import apsw
 
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.tap_delays import timed_commit
-from mesh.shell.system.wal import checkpoint_wal, try_checkpoint_wal
+from mesh.shell.system.wal import checkpoint_wal, has_damaged_header, try_checkpoint_wal
 
 BUSY_TIMEOUT_MS: Final = 5_000
 APPLICATION_ID: Final = 0x7461706D  # "tapm"
@@ -86,7 +86,8 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
 def passive_parameters(path: Path) -> str:
     """Return URI parameters that stop a read-only connection from creating or writing the -wal and -shm files."""
     real = path.resolve()
-    if not Path(f"{real}-wal").exists():
+    wal = Path(f"{real}-wal")
+    if not wal.exists() or has_damaged_header(wal):  # SQLite ignores such a WAL, but with `readonly_shm` it fails.
         return "&immutable=1"
     return "&readonly_shm=1" if Path(f"{real}-shm").exists() else ""  # SQLite cannot read a WAL without an index.
 

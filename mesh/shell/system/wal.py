@@ -8,6 +8,7 @@ disk error in the previous run and a power cut in this one.
 from __future__ import annotations
 
 import os
+import struct
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -62,3 +63,18 @@ def _find_readers(path: Path) -> Iterator[str]:
             if process.name != str(os.getpid()) and any(link.resolve() == real for link in (process / "fd").iterdir()):
                 arguments = (process / "cmdline").read_bytes().split(b"\0")
                 yield f"process {process.name} ({b' '.join(arguments).decode(errors='replace').strip()[:100]})"
+
+
+def has_damaged_header(wal: Path) -> bool:
+    """Return True if a WAL's header fails its checksum (https://sqlite.org/fileformat.html#checksum_algorithm)."""
+    try:
+        with wal.open("rb") as file:
+            header = file.read(32)
+        stated = struct.unpack(">2I", header[24:])
+    except (OSError, struct.error):
+        return False
+    first = second = 0
+    for even, odd in struct.iter_unpack(">2I" if header[3] & 1 else "<2I", header[:24]):
+        first = (first + even + second) % 2**32
+        second = (second + odd + first) % 2**32
+    return (first, second) != stated

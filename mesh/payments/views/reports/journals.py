@@ -15,6 +15,7 @@ from mesh.core.chain import Fields, Genesis
 from mesh.core.device_name import same_device_name
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind
+from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.giveaway import Giveaway, decode_giveaway
@@ -136,8 +137,6 @@ def build_journals(
     formats Unix time in milliseconds as a date and hour.
     """
     registers, views = _select_registers(source, name), source.views
-    if (document := views.venue.document()) is None:
-        raise LocalError(f"{source.name} has no venue configuration, so the currency is unknown: sync it first")
     name_of, journals = product_names(views.catalogue.known()), []
     cashiers = cashier_names(views.staff.known())
     for register in registers:
@@ -148,6 +147,14 @@ def build_journals(
         carried = carried_totals(register, earlier)
         given = total_giveaways(((register.name, one) for one in entries.giveaways(scope)), cashiers)
         journals.append(RegisterJournal(register, days, entries.missing, entries.invalid, carried, given))
+    if (document := views.venue.document()) is None:
+        text = f"{source.name} has no venue configuration, so the currency is unknown: sync it first"
+        if receipts := sum(daily.day.receipts for journal in journals for daily in journal.days):
+            text += (
+                f". It has {format_count(receipts, 'receipt')}, which you can also see on another device: run "
+                f"'tapmesh device load {source.name} --dir DIR', and then 'tapmesh report DIR --of NAME'"
+            )
+        raise LocalError(text)
     return RegisterJournals(tuple(journals), document.currency, cashiers)
 
 

@@ -11,12 +11,17 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Role
+from mesh.errors import PeerError
 from mesh.payments.running.device import open_device
 from mesh.payments.storage import stores
+from mesh.payments.storage.high_water import HighWaterFile
+from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
+from mesh.shell.storage.replay import LogReplay
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from tests.support.devices.replicas import put, store_logs
@@ -126,6 +131,7 @@ DAMAGE = {
     "zeroed log table": lambda data: overwrite(data, PAGE, bytes(PAGE)),
     "zeroed header": lambda data: overwrite(data, 0, bytes(100)),
     "wrong version": lambda data: overwrite(data, 60, b"\xff"),
+    "misnamed table": lambda data: data.replace(b"tableintentintent", b"tableintenpintent"),
     "damaged schema": lambda data: data.replace(b"CREATE TABLE branch", b"CREATE TABLE \0\0\0\0\0\0"),
 }
 
@@ -145,7 +151,7 @@ def test_commands_agree_on_a_damaged_file(recorded, bar, name, damage):
 @pytest.mark.parametrize("damage", [None, "last quarter cut", "garbage page", "zeroed header"])
 @pytest.mark.parametrize("name", [OWN, REPLICA])
 def test_commands_agree_on_a_damaged_or_missing_wal(recorded, bar, name, damage):
-    """To SQLite, that is a power cut before the lost commits. It shows only if the tables are lost too."""
+    """To SQLite, that is a power cut before the lost commits. The register's high-water mark shows the loss."""
     intact, wal = entries_in(shutil.copytree(bar, bar.with_name("intact"))), bar / f"{name}-wal"
     if damage is None:
         wal.unlink()
@@ -153,7 +159,7 @@ def test_commands_agree_on_a_damaged_or_missing_wal(recorded, bar, name, damage)
         wal.write_bytes(DAMAGE[damage](wal.read_bytes()))
     found, _, is_damaged = recover(bar, recorded)
     assert found < intact
-    assert is_damaged == (name == OWN and damage in {None, "zeroed header"})
+    assert is_damaged == (name == OWN)
 
 
 @pytest.mark.full
@@ -220,3 +226,115 @@ def test_zeroed_end_of_a_long_batch_is_found_without_reading_its_log(tmp_path):
     (gateway / REPLICA).write_bytes(data.replace(log.entries[-1][-64:], bytes(64)))
     code, (state,) = tapmesh("status", gateway, "--json")
     assert (code, state["held"]["entries"]) == (4, 30)
+
+
+def output_of(*words):
+    return CliRunner().invoke(main, list(map(str, words)), catch_exceptions=False).output
+
+
+async def open_and_close(directory):
+    async with open_device(directory):
+        pass
+
+
+@pytest.fixture
+def behind(recorded, tmp_path):
+    """A bar whose high-water mark is ahead of own.db."""
+    bar = shutil.copytree(recorded / "bar", tmp_path / "bar")
+    assert stores.find_lost_entries(bar) == []
+    wal = bar / f"{OWN}-wal"
+    wal.write_bytes(wal.read_bytes()[: wal.stat().st_size // 2])
+    return bar
+
+
+@pytest.mark.full
+def test_commands_report_entries_that_a_lost_wal_hides(recorded, behind):
+    _, receipts, is_damaged = recover(behind, recorded)
+    assert is_damaged and receipts < 7
+    assert "latest entries are missing" in output_of("device", "load", behind, "--dir", behind.with_name("receiver"))
+    assert "latest entries are missing" in output_of("doctor", "--dir", behind, "--json")
+
+
+@pytest.mark.full
+def test_lost_entries_are_reported_until_they_return(recorded, behind):
+    trio.run(open_and_close, behind)
+    assert tapmesh("status", behind)[0] == 4
+    assert tapmesh("device", "load", recorded / "bar", "--dir", behind)[0] == 0
+    assert tapmesh("report", behind)[0] == 0
+
+
+@pytest.mark.full
+def test_lost_entries_are_reported_until_the_register_has_skipped_their_receipts(behind):
+    trio.run(open_and_close, behind)
+    assert stores.find_lost_entries(behind)
+    mark = HighWaterFile(behind, read_device_certificates(behind)[1].log_key)
+    mark.update(lambda mark: replace(mark, skipped_to=200_000, must_skip=False))
+    assert stores.find_lost_entries(behind) == []
+
+
+@pytest.mark.full
+def test_wal_with_a_damaged_header_and_a_stale_index_hides_nothing_else(recorded, tmp_path):
+    bar = shutil.copytree(recorded / "bar", tmp_path / "bar")
+    intact = entries_in(bar)
+    merge_wal(bar / REPLICA)
+    (bar / f"{REPLICA}-wal").write_bytes(random.Random(0).randbytes(2 * PAGE))
+    (bar / f"{REPLICA}-shm").write_bytes(bytes(8 * PAGE))
+    assert recover(bar, recorded) == (intact, 7, False)
+
+
+@pytest.mark.parametrize("damage", ["last entry", "last entry of the range", "first row", "middle row", "last row"])
+def test_reading_a_range_checks_its_chain(tmp_path, damage):
+    log = LogWriter(Venue().device("Bar", Role.READER))
+    for number in range(6):
+        log.append(Kind.ABORT, bytes([number]))
+    path = tmp_path / REPLICA
+    with closing(BatchStore(path, Durability.PROCESS)) as store, store.transaction():
+        for first, last in ((0, 0), (1, 1), (2, 2), (3, 3), (4, 6)):
+            put(store, log, first, last)
+    last_seq = {"last entry": 6, "last row": 3}.get(damage, 5)
+    if "entry" in damage:
+        path.write_bytes(path.read_bytes().replace(log.entries[last_seq][-64:], bytes(64)))
+    else:
+        with closing(apsw.Connection(str(path))) as db:
+            db.execute(
+                "DELETE FROM run WHERE first_seq = ?", ({"first row": 1, "middle row": 2, "last row": 3}[damage],)
+            )
+    with closing(BatchStore(path, Durability.PROCESS)) as store, pytest.raises(PeerError):
+        list(LogReplay(store, *store.logs()).read(1, last_seq))
+
+
+def test_damaged_first_entry_of_a_log_that_status_does_not_read_is_found(tmp_path):
+    venue = Venue()
+    log = LogWriter(venue.device("Bar", Role.READER))
+    log.append(Kind.ABORT, b"")
+    gateway = venue.device("Gateway", Role.GATEWAY).write_directory(tmp_path / "gateway")
+    store_logs(gateway, log)
+    with closing(apsw.Connection(str(gateway / REPLICA))) as db:
+        blob = db.execute("SELECT entries FROM run WHERE first_seq = 0").get
+        db.execute("UPDATE run SET entries = ? WHERE first_seq = 0", (blob.replace(log.entries[0][-64:], bytes(64)),))
+    assert tapmesh("status", gateway)[0] == 4
+
+
+@pytest.mark.full
+def test_load_names_damage_that_hides_no_entry(recorded, tmp_path):
+    bar, receiver = (shutil.copytree(recorded / name, tmp_path / name) for name in ("bar", "courier"))
+    merge_wal(bar / OWN)
+    (bar / OWN).write_bytes(DAMAGE["misnamed table"]((bar / OWN).read_bytes()))
+    assert f"Warning: {bar / OWN} is damaged" in output_of("device", "load", bar, "--dir", receiver)
+
+
+@pytest.mark.full
+def test_report_without_a_currency_says_how_to_see_the_receipts(recorded, tmp_path):
+    bar = shutil.copytree(recorded / "bar", tmp_path / "bar")
+    (bar / REPLICA).write_bytes(b"")
+    assert "It has 7 receipts, which you can also see on another device" in output_of("report", bar)
+
+
+@pytest.mark.full
+def test_ledger_with_a_damaged_store_reports_but_writes_no_archive(tmp_path):
+    gateway = Venue().device("Gateway", Role.GATEWAY, Role.SETTLEMENT).write_directory(tmp_path / "gateway")
+    SqliteLedger(gateway / "settlement.db", read_device_certificates(gateway)[0]).close()
+    (gateway / REPLICA).write_bytes(b"not a database" * PAGE)
+    assert tapmesh("night", "show", gateway)[0] == 6
+    assert tapmesh("night", "close", gateway, "--incomplete", "--out", tmp_path / "night.zip")[0] == 4
+    assert not (tmp_path / "night.zip").exists()

@@ -26,4 +26,4 @@ def test_log_that_grows_while_it_is_read_is_not_reported_as_corrupt(tmp_path, mo
 
     monkeypatch.setattr(BatchStore, "logs", read_heads_and_append)
     with open_stored_state(directory) as state:
-        assert state.entries == 1
+        assert state.entries == len(bar.entries) - 1  # All but the one after the heads were last read.
