@@ -1,6 +1,7 @@
 """Run a subcommand without `tapmesh`, which needs the entry points of an installed version."""
 
-import sys
+from importlib import import_module
+from importlib.resources import files
 
 import click
 
@@ -9,9 +10,9 @@ from tests.support.paths import TREE
 
 def run_subcommand(command):
     """Call a function, or run a click command with the error handling that `tapmesh` gives it."""
-    handler = getattr(sys.modules.get("mesh.commands.output"), "exit_on_error", None)  # Old releases have none there.
-    if handler and isinstance(command, click.Command):
-        command.invoke = handler()(command.invoke)
+    # The commands of old releases, which lack this module, handle errors themselves.
+    if isinstance(command, click.Command) and (files("mesh") / "commands/output.py").is_file():
+        command.invoke = import_module("mesh.commands.output").exit_on_error()(command.invoke)
     return command()
 
 
