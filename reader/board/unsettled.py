@@ -13,10 +13,12 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.core.text import format_count, format_list
 from mesh.errors import TapmeshError
+from mesh.messages import capitalise
 from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.storage.stored_state import StoredState, open_stored_state
+from mesh.payments.storage.stores import find_lost_entries
 from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.drawers import drawer_shifts
@@ -41,6 +43,7 @@ _SYNC: Final = (
     "Keep this board running on a network with a gateway and the ledger, or send a courier there and back, until the "
     "acknowledgements arrive"
 )
+_RECOVER: Final = "Start the register on a network with its peers, and see recovery.md in the manual"
 _REVOKED: Final = f"it cannot sync: {LOAD_REVOKED}. Then add --force"
 
 
@@ -66,6 +69,7 @@ def examine(directory: Path, *, with_ledger: bool) -> Findings:
     try:
         root, certificate = read_device_certificates(directory)
         findings.obstacles += _undelivered(directory)  # First: a status request also flushes what has just arrived.
+        findings.obstacles += [Obstacle(capitalise(lost), _RECOVER) for lost in find_lost_entries(directory)]
         findings.obstacles += _open_business(directory)
         with open_stored_state(directory) as state:
             _examine_logs(state, certificate, findings)

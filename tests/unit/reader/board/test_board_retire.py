@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
+from mesh.payments.storage.high_water import HighWaterFile
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from reader.orders.intent import Intent, OpenIntent
@@ -123,6 +125,14 @@ def test_open_drawer_and_unfinished_business_prevent_it(board, night):
     with own_store(board) as store:
         store.put_intent(intent.tap_id, OpenIntent(replace(intent, operation=Operation.TOP_UP), False).encode())
     assert_refused(board, "if the guest has left")
+
+
+def test_sales_that_the_store_has_lost_prevent_it(board, night):
+    night.acknowledge()
+    install_bar(board, night)
+    lost = KnownHead(night.bar.log_id, night.bar.head_seq + 1, bytes(32))
+    HighWaterFile(board.device, night.bar.device.certificate.log_key).update(lambda mark: replace(mark, head=lost))
+    assert_refused(board, "This register's latest entries are missing")
 
 
 @pytest.mark.parametrize("name", [OWN_FILE, REPLICA_FILE, "device.pem"])
