@@ -142,18 +142,19 @@ def find_lost_entries(directory: Path) -> list[str]:
     mark = HighWaterFile(directory, certificate.log_key).mark  # Before the stores, because the device may be running.
     # Any program that opens the device moves the head to `lost`, but only the register tells its staff.
     heads = (mark.head, *mark.lost[-1:]) if mark.must_skip else (mark.head,)
-    errors: list[str] = []
+    own_errors: list[str] = []  # These are reported as damage, which explains the missing entries.
 
     def held_seq(log_id: bytes) -> int:
         seqs = [-1]
         for path in store_paths(directory):
-            with closing(SourceFile(path, errors.append)) as source:
+            with closing(SourceFile(path, own_errors.append if path.name == OWN_FILE else lambda _: None)) as source:
                 seqs.append(source.held_seq(log_id))
         return max(seqs)
 
     if certificate.roles & SELLING and any(replace(mark, head=head).is_ahead_of(held_seq) for head in heads):
         text = f"it is behind {HIGH_WATER_FILE}, so its -wal file is lost or damaged, or it was restored from a backup"
-        return [] if errors else [f"this register's latest entries are missing from {directory / OWN_FILE}: {text}"]
+        if not own_errors:
+            return [f"this register's latest entries are missing from {directory / OWN_FILE}: {text}"]
     return []
 
 

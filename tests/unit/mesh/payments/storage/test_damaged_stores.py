@@ -256,6 +256,13 @@ def test_commands_report_entries_that_a_lost_wal_hides(recorded, behind):
 
 
 @pytest.mark.full
+def test_damaged_replica_does_not_hide_lost_entries(behind):
+    (behind / f"{REPLICA}-wal").unlink(missing_ok=True)
+    (behind / REPLICA).write_bytes(b"damaged" * 1000)
+    assert stores.find_lost_entries(behind)
+
+
+@pytest.mark.full
 def test_lost_entries_are_reported_until_they_return(recorded, behind):
     trio.run(open_and_close, behind)
     assert tapmesh("status", behind)[0] == 4
