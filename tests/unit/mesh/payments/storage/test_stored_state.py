@@ -15,15 +15,15 @@ def test_log_that_grows_while_it_is_read_is_not_reported_as_corrupt(tmp_path, mo
     gateway, bar = venue.device("Gateway", Role.GATEWAY), LogWriter(venue.device("Bar", Role.READER), Lane.CONTROL)
     directory = gateway.write_directory(tmp_path / "gateway")
     store_logs(directory, bar)
-    read_heads = BatchStore.logs
+    read_heads, writer = BatchStore.logs, BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
 
     def read_heads_and_append(store):
         logs = read_heads(store)
         bar.append(Kind.HEARTBEAT, b"")
-        with closing(BatchStore(directory / REPLICA_FILE, Durability.PROCESS)) as writer, writer.transaction():
+        with writer.transaction():
             writer.append_batch(*runs_of(bar, bar.head_seq), 0, verified=True)
         return logs
 
     monkeypatch.setattr(BatchStore, "logs", read_heads_and_append)
-    with open_stored_state(directory) as state:
+    with closing(writer), open_stored_state(directory) as state:
         assert state.entries == len(bar.entries) - 1  # All but the one after the heads were last read.
