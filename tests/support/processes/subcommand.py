@@ -10,9 +10,10 @@ from tests.support.paths import TREE
 
 def run_subcommand(command):
     """Call a function, or run a click command with the error handling that `tapmesh` gives it."""
-    # The commands of old releases, which lack this module, handle errors themselves.
-    if isinstance(command, click.Command) and (files("mesh") / "commands/output.py").is_file():
-        command.invoke = import_module("mesh.commands.output").exit_on_error()(command.invoke)
+    # The commands of the early releases, which lack this module or its handler, handle errors themselves.
+    output = import_module("mesh.commands.output") if (files("mesh") / "commands/output.py").is_file() else None
+    if isinstance(command, click.Command) and hasattr(output, "exit_on_error"):
+        command.invoke = output.exit_on_error()(command.invoke)
     return command()
 
 
