@@ -1,12 +1,11 @@
 """Joining and settlement with real processes in network namespaces, without IPv4 or without multicast."""
 
 import re
-from functools import partial
+import subprocess
+import sys
 
 import pytest
-import trio
 
-from gateway.office.payout_connections import find_ledger
 from gateway.upstreams.address_cache import LedgerAddressCache
 from mesh.payments.service.status_socket import live_status
 from tests.support.processes.commands import GATEWAY, JOIN, READER, SETTLEMENT, VENUE
@@ -14,6 +13,13 @@ from tests.support.processes.deployment import create_office, enrol
 from tests.support.processes.programs import eventually, run_ok
 
 pytestmark = pytest.mark.full
+
+FIND_LEDGER = """
+import pathlib, sys, trio
+from gateway.office.payout_connections import find_ledger
+print(trio.run(lambda: find_ledger(pathlib.Path(sys.argv[1]), None, mdns=True)))
+"""
+"""A process of its own: trio reuses the worker threads of earlier tests, which are in another namespace."""
 
 
 @pytest.fixture
@@ -61,8 +67,8 @@ def test_bar_joins_and_settles_without_ipv4_and_then_restarts_without_multicast(
     bar = start(board, READER, home)
     bar.request("float 50", "drawer")
     assert settle_a_sale(bar, home) == "https://[fe80::1%eth0]:7443"
-    with board.namespace.entered():
-        assert str(trio.run(partial(find_ledger, office, None, mdns=True))) == "https://[fe80::1%eth0]:7443"
+    found = subprocess.check_output([*board.namespace.inside, sys.executable, "-c", FIND_LEDGER, office], text=True)
+    assert found == "https://[fe80::1%eth0]:7443\n"
 
     bar.kill()
     place.replace_interface(board, "hall")  # It gets another index, as it may after a reboot.
