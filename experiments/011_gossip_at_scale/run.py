@@ -293,7 +293,12 @@ def measure_courier(seconds: float, seed: int) -> dict[str, object]:
         couriers=(CourierConfig(("north", "forest"), dwell_s=20.0, walk_s=10.0),),
         duration_s=seconds,
         people=PeopleConfig(
-            count=120, taps_per_s=6.0, moves=0.5, top_up_cents=(20_000, 40_000), clone_pace_s=(2.0, 20.0)
+            count=120,
+            taps_per_s=6.0,
+            moves=0.5,
+            top_up_cents=(20_000, 40_000),
+            clone_pace_s=(2.0, 20.0),
+            loses_power=0.0,
         ),
         network=QUALITY,
         faults={"card_cloned": 25},
