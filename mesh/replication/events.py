@@ -295,6 +295,7 @@ class ClockReceived:
     """Pass a peer's time to the application. Replication does not use it."""
 
     clock: Clock
+    sender: str = ""
 
 
 @dataclass(frozen=True, slots=True)

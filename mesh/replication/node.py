@@ -375,7 +375,7 @@ class Node:
             case messages.Contacts(contacts):
                 effects.append(events.ContactsReceived(link_id, contacts))
             case messages.Clock():
-                effects.append(events.ClockReceived(message))
+                effects.append(events.ClockReceived(message, link.peer.name))
             case messages.RevocationNotice(body):
                 statement = verify_notice(body, self._root, {self._identity.serial, link.peer.serial})
                 self._ingester.revoke(statement, effects)

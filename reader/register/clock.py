@@ -18,7 +18,7 @@ from mesh.payments.device.clock_check import TOLERANCE_MS, ClockEvidence, ClockF
 from mesh.payments.device.time_source import is_plausible
 from mesh.payments.running.clock import ClockNotSet, has_clock_service, has_network_time, read_boot_ms
 from mesh.payments.running.device import Device
-from mesh.payments.running.timekeeper import SET_BY_HAND
+from mesh.payments.running.timekeeper import CHECK_TIME_SERVER, SET_BY_HAND
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
@@ -161,12 +161,14 @@ class RegisterClock:
         warning = self._warning(fault)
         text = f"{warning} To fix it, {self._remedy(fault)}."
         fields: dict[str, Json] = {"text": text, "fault": fault.value, "level": Level.WARNING}
-        how = _("To set it, touch More, Screen, Date and time.") if has_clock_service(self._device.surroundings) else ""
+        is_settable = has_clock_service(self._device.surroundings) and not has_network_time(self._device.surroundings)
+        how = _("To set it, touch More, Screen, Date and time.") if is_settable else ""
         panel = Panel(Light.AMBER, _("CLOCK"), staff=with_console_text(sentences(warning, how), text))
         return RegisterReply("clock", f"WARNING: {text}", panel, fields=fields)
 
     def _remedy(self, fault: ClockFault) -> str:
         remedy = _SET_AT_REGISTER if has_clock_service(self._device.surroundings) else SET_BY_HAND
+        remedy = CHECK_TIME_SERVER if has_network_time(self._device.surroundings) else remedy
         return remedy if fault in _NOT_CONFIRMABLE else f"{remedy}, or type '{CLOCK_IS_RIGHT}' at the register"
 
 

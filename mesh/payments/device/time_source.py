@@ -3,18 +3,16 @@
 Every device keeps the highest-ranking time that it has read from its own machine or heard from a peer. A copy keeps the
 rank of its original, so it can be passed on, and cannot come back as an improvement.
 
-1. The office's time, network time and corrections of these rank above all others.
-2. Within either group, the higher revision wins. Whoever sets the time by hand raises the revision.
-3. Then the better source wins.
-4. Then the later time wins, because a delay can only make a time earlier. Two battery clocks leave each other alone.
+1. The better source wins. A person's correction is the best, so that no machine can undo it.
+2. Then the higher revision wins. Whoever sets the time by hand raises the revision.
+3. Then the later time wins, because a delay can only make a time earlier. Two battery clocks leave each other alone.
 
-A machine with network time raises the revision to overrule any other time. The office does so to overrule copies of
-its own earlier time.
+The office and a machine with network time also raise the revision, to overrule copies of their own earlier time.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Final
 
@@ -24,7 +22,7 @@ from mesh.payments.device.neighbours import RELEASE_MS
 STEP_MS_MIN: Final = 5000
 """Times that differ by less agree."""
 OVERRULE_MS_MIN: Final = 120_000
-"""More than a slow link delays a message, so that two machines with network time do not overrule each other."""
+"""More than a slow link delays a message, so that a delay is not mistaken for a wrong clock."""
 _REVISION_MAX: Final = 2**63 - 1
 
 
@@ -48,10 +46,11 @@ class KnownTime:
     boot_ms: int = 0
     """The Unix time at which this machine's uptime was zero. It stays valid when the wall clock is set."""
     revision: int = 0
+    received_from: str = field(default="", compare=False)
 
     @property
-    def rank(self) -> tuple[bool, int, TimeSource]:
-        return self.source >= TimeSource.OFFICE, self.revision, self.source
+    def rank(self) -> tuple[bool, TimeSource, int]:
+        return self.source is TimeSource.CORRECTION, self.source, self.revision
 
     def agrees_with(self, boot_ms: int) -> bool:
         return abs(self.boot_ms - boot_ms) < STEP_MS_MIN
@@ -78,22 +77,18 @@ def enter_time(known: KnownTime, boot_ms: int) -> KnownTime:
 def merge_own_clock(known: KnownTime, own: KnownTime, *, was_set: bool) -> KnownTime:
     """Take in a reading of the machine's clock. `was_set` is True if something else has stepped it since the last."""
     best = merge_time(known, own)
-    if own.source is TimeSource.NETWORK:
-        is_contradicted = abs(best.boot_ms - own.boot_ms) >= OVERRULE_MS_MIN
-        return replace(own, revision=_next_revision(best)) if is_contradicted else best
-    if known.agrees_with(own.boot_ms):
+    if own.source is TimeSource.NETWORK or known.agrees_with(own.boot_ms):  # A time server's step is no correction.
         return best
     if was_set:
         return enter_time(best, own.boot_ms)
     return own if own.source is best.source is TimeSource.BATTERY else best
 
 
-def overrule_earlier_office_time(known: KnownTime, own: KnownTime) -> KnownTime:
-    """Replace a time that the office gave out before its clock was corrected, while its program did not run."""
-    is_outdated = (
-        own.source is known.source is TimeSource.OFFICE and abs(known.boot_ms - own.boot_ms) >= OVERRULE_MS_MIN
-    )
-    return replace(own, revision=_next_revision(known)) if is_outdated else known
+def overrule_earlier_time(known: KnownTime, own: KnownTime) -> KnownTime:
+    """Replace a time that the office or a time server may have given out before its own clock was corrected."""
+    if own.source < TimeSource.OFFICE or own.source is not known.source:
+        return known
+    return known if abs(known.boot_ms - own.boot_ms) < OVERRULE_MS_MIN else replace(own, revision=_next_revision(known))
 
 
 def _next_revision(known: KnownTime) -> int:

@@ -136,7 +136,7 @@ class Device(Host):
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None
         """Status hook, set by a register: returns the state of fiscal reporting, or None if the venue has none."""
         self.neighbours = Neighbours(identity.certificate)
-        self.timekeeper = Timekeeper(surroundings, identity.certificate.roles, self.precedence)
+        self.timekeeper = Timekeeper(surroundings, identity.certificate, self.precedence)
         self.history = OwnHistory(identity, self.node.frontier.logs, self.own_logs)
         """The logs that this device signed. `own_logs` has only those in own.db."""
         self._logs.on_money_committed = self.history.note_committed
@@ -206,7 +206,7 @@ class Device(Host):
 
     def _apply_effect(self, effect: events.Effect) -> None:
         if isinstance(effect, events.ClockReceived):
-            self.timekeeper.on_peer_clock(effect.clock)
+            self.timekeeper.on_peer_clock(effect.clock, effect.sender)
         super()._apply_effect(effect)
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync) -> None:

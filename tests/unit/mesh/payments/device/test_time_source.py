@@ -6,7 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.payments.device.time_source import KnownTime, TimeSource, enter_time, merge_own_clock, merge_time
+from mesh.payments.device.time_source import (
+    KnownTime,
+    TimeSource,
+    enter_time,
+    merge_own_clock,
+    merge_time,
+    overrule_earlier_time,
+)
 
 NONE, BATTERY, MANUAL, OFFICE, CORRECTION, NETWORK = TimeSource
 HOUR = 3_600_000
@@ -42,10 +49,21 @@ def test_machine_prefers_its_own_battery_clock_to_another():
     assert merge_time(own, other) == merge_own_clock(other, own, was_set=False) == own
 
 
+@pytest.mark.parametrize("was_set", [False, True])
+def test_network_time_never_replaces_a_correction(was_set):
+    known, own = KnownTime(CORRECTION, HOUR, 3), KnownTime(NETWORK, 0)
+    assert overrule_earlier_time(merge_own_clock(known, own, was_set=was_set), own) == known
+
+
+def test_correction_outranks_a_released_device_that_overrules_it():
+    corrected = enter_time(KnownTime(NETWORK, 0), HOUR)
+    assert merge_time(corrected, KnownTime(NETWORK, 0, corrected.revision + 1)) == corrected
+
+
 @pytest.mark.parametrize(("error_ms", "expected"), [(HOUR, KnownTime(NETWORK, 0, 4)), (-30_000, None)])
-def test_network_time_overrules_a_correction_but_not_a_delay(error_ms, expected):
-    known = KnownTime(CORRECTION, error_ms, 3)
-    assert merge_own_clock(known, KnownTime(NETWORK, 0), was_set=False) == (expected or known)
+def test_network_time_overrules_an_earlier_one_but_not_a_delay(error_ms, expected):
+    known = KnownTime(NETWORK, error_ms, 3)
+    assert overrule_earlier_time(known, KnownTime(NETWORK, 0)) == (expected or known)
 
 
 def test_clock_that_is_set_to_the_known_time_is_no_correction():

@@ -28,6 +28,15 @@ class Site:
     async def board(self, name, error_ms, *peers, role=Role.READER):
         return await self._nursery.start(self._run, ClockMachine(error_ms), name, role, peers)
 
+    async def online(self, name, error_ms, *peers):
+        machine = ClockMachine(error_ms)
+        machine.write(TIMESYNCD_MARKER)
+        return await self._nursery.start(self._run, machine, name, Role.READER, peers)
+
+    async def poll(self, times):
+        for _ in range(times):
+            await self._polled.park()
+
     async def until(self, condition):
         while not condition():
             await self._polled.park()
@@ -118,8 +127,7 @@ async def test_ledger_with_a_slow_clock_does_not_overrule_the_office(open_site):
         await site.until_off_by(0, bar)
         ledger = await site.laptop(-3 * HOUR, bar, name="ledger", role=Role.SETTLEMENT)
         await site.until(ledger.keeper.alerts)
-        for _ in range(20):
-            await site._polled.park()
+        await site.poll(20)
         assert ledger.keeper.alerts() and (bar.steps, ledger.keeper.known.revision) == (1, 0)
 
 
@@ -128,27 +136,58 @@ async def test_two_office_machines_that_disagree_stop_overruling_each_other(open
         first = await site.laptop(2 * HOUR)
         second = await site.laptop(0, first, name="second")
         await site.until(lambda: first.keeper.known.revision == second.keeper.known.revision == 2)
-        for _ in range(20):
-            await site._polled.park()
+        await site.poll(20)
         assert first.keeper.known.revision == 2 and len(first.keeper.alerts() + second.keeper.alerts()) == 1
 
 
-async def test_network_time_undoes_a_mistake_at_another_board(open_site):
+async def test_correction_outlasts_a_wrong_time_server_and_restarts(open_site):
     async with open_site() as site:
-        online = await site.board("online", 0)
-        online.write(TIMESYNCD_MARKER)
+        wrong = await site.online("wrong", -5 * HOUR)
+        bar = await site.board("bar", 0, wrong)
+        await site.until(lambda: bar.notes)
+        assert bar.notes[0].startswith("set this machine's clock to network time, ")
+        assert bar.notes[0].endswith("(received from wrong)")
+        await bar.keeper.set(true_ms())
+        await site.until(lambda: wrong.notes or bar.steps > 2)
+        assert bar.steps == 2
+        wrong.scope.cancel()
+        wrong = await site.online("rebooted", -5 * HOUR, bar)
+        await site.until(lambda: wrong.notes)
+        bar.scope.cancel()
+        bar = await site.board("restarted", -DAY, wrong)
+        await site.until_off_by(0, bar)
+        wrong.error_ms -= HOUR  # Its time server steps the clock.
+        await site.poll(20)
+        assert bar.is_off_by(0) and (bar.steps, bar.keeper.known.revision) == (1, 1)
+        (note,) = wrong.notes
+        assert note.startswith("the clock of rebooted differs from the time that staff entered")
+        assert "time server" in wrong.keeper.alerts()[0].todo
+
+
+async def test_two_time_servers_that_disagree_stop_overruling_each_other(open_site):
+    async with open_site() as site:
+        first = await site.online("first", 2 * HOUR)
+        second = await site.online("second", 0, first)
+        await site.until(lambda: min(first.keeper.known.revision, second.keeper.known.revision) >= 2)
+        await site.poll(20)
+        assert first.keeper.known.revision == second.keeper.known.revision == 2
+        assert len(first.keeper.alerts() + second.keeper.alerts()) == 1
+
+
+async def test_boards_follow_a_time_server_each_time_that_it_is_set_back(open_site):
+    async with open_site() as site:
+        online = await site.online("online", 2 * HOUR)
         bar = await site.board("bar", -DAY, online)
-        await site.until_off_by(0, bar)
-        await bar.keeper.set(true_ms() + DAY)
-        await site.until_off_by(0, bar)
-        assert (online.steps, bar.steps) == (0, 3)
+        for error_ms in (2 * HOUR, HOUR, 0):
+            online.error_ms = error_ms
+            await site.until_off_by(error_ms, bar)
 
 
 async def test_unknown_sources_and_impossible_times_are_ignored(open_site):
     async with open_site() as site:
         bar = await site.board("bar", 0)
         for message in (Clock(99, 0, true_ms()), Clock(TimeSource.NETWORK, 0, 0), Clock(TimeSource.OFFICE, 0, 2**62)):
-            bar.keeper.on_peer_clock(message)
+            bar.keeper.on_peer_clock(message, "peer")
         assert bar.keeper.known.source is TimeSource.NONE
 
 
