@@ -2,6 +2,7 @@
 
 Receipts that never reached another device may be lost too, so the register skips far ahead of the highest number that
 it knows. The distance is random, because a backup that is restored twice must not continue at the same number.
+A copy of the register that runs elsewhere also returns entries, without end. It is reported instead.
 """
 
 from __future__ import annotations
@@ -41,6 +42,8 @@ _SETTLE_S: Final = 0.5
 _WARNING_S: Final = 15.0
 _INCOMPLETE: Final = _("Until it has synced, it cannot refund earlier receipts, and its totals may be too low.")
 _RECONNECT: Final = _("Connect it to the other devices.")
+_COPIED: Final = _("Two machines run as this register: its SD card was probably copied. Totals include both.")
+_STOP_COPY: Final = _("Stop selling on one and let it sync. Then switch it off, and restart the other.")
 
 
 class RegisterRecovery:
@@ -69,6 +72,8 @@ class RegisterRecovery:
         return ReturnedEntries(self._sales, self._taps, self._aborted_taps, self._finished_refunds)
 
     def alerts(self) -> list[Alert]:
+        if self._device.runs_twice():
+            return [Alert("duplicate", _COPIED, _STOP_COPY, blocking=True)]
         if not (self._has_skipped or self._history.is_incomplete):
             return []
         return [Alert("history", self._warning(), _RECONNECT if self._history.is_incomplete else None)]
@@ -89,7 +94,7 @@ class RegisterRecovery:
             self._changed = trio.Event()
             await self._device.precedence.yield_to_tap()
             await drawer.follow_history()
-            if shown != (shown := self._warning()):
+            if shown != (shown := self._reply().text):
                 show(self._reply())
 
     def _on_returned(self, batch: EntryBatch | None, genesis: Genesis) -> None:
@@ -117,7 +122,8 @@ class RegisterRecovery:
     def _note_change(self, *, affects_money: bool) -> None:
         mark = self._history.mark
         # One skip covers whatever else returns to this process, unless that has skipped further.
-        must_skip = mark.must_skip and (not self._has_skipped or self._highest > mark.skipped_to)
+        is_overtaken = self._highest > mark.skipped_to and self._device.follows_history()
+        must_skip = mark.must_skip and (not self._has_skipped or is_overtaken)
         skipped_to = self._skip(max(self._highest, mark.receipt, mark.skipped_to)) if must_skip else mark.skipped_to
         self._history.high_water.update(lambda mark: replace(mark, skipped_to=skipped_to, must_skip=False))
         self._has_skipped |= must_skip
@@ -138,10 +144,11 @@ class RegisterRecovery:
         return sentences(lost, _INCOMPLETE if self._history.is_incomplete else "")
 
     def _reply(self) -> RegisterReply:
-        is_incomplete = self._history.is_incomplete
-        text = sentences(self._warning(), _RECONNECT if is_incomplete else "")
+        is_incomplete, is_copied = self._history.is_incomplete, self._device.runs_twice()
+        restored = sentences(self._warning(), _RECONNECT if is_incomplete else "")
+        text = sentences(_COPIED, _STOP_COPY) if is_copied else restored
         fields: dict[str, Json] = {"text": text, "incomplete": is_incomplete, "level": Level.WARNING}
-        panel = Panel(Light.AMBER, _("RESTORED"), staff=text)
+        panel = Panel(Light.AMBER, _("COPIED") if is_copied else _("RESTORED"), staff=text)
         return RegisterReply("history", f"WARNING: {text}", panel, _WARNING_S, fields)
 
 

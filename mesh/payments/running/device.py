@@ -139,6 +139,7 @@ class Device(Host):
         self.timekeeper = Timekeeper(surroundings, identity.certificate, self.precedence)
         self.history = OwnHistory(identity, self.node.frontier.logs, self.own_logs)
         """The logs that this device signed. `own_logs` has only those in own.db."""
+        self._start_uptime_ms = surroundings.since_start()[1]
         self._logs.on_money_committed = self.history.note_committed
         self.prover = Prover(
             self.views,
@@ -171,6 +172,17 @@ class Device(Host):
         async with self._own_limiter:
             own = self._own_reader
             return await self.replica.read(lambda replica: work(lambda log_id: own if log_id in own_logs else replica))
+
+    def runs_twice(self) -> bool:
+        """Return True if a copy of this device has run since this process started, by the clock as it is now set."""
+        started_ms = self.surroundings.unix_ms() - (self.surroundings.since_start()[1] - self._start_uptime_ms)
+        has_returned = self.history.recovered.entries > 0
+        return has_returned and self.views.open_bars.has_concurrent_logs(self.certificate.serial, started_ms)
+
+    def follows_history(self) -> bool:
+        """Return True if new logs and receipt numbers must follow returned entries. Those of a copy never end."""
+        # A restore on a slow clock can resemble a copy, so they always do until the first receipt after a skip.
+        return self.history.mark.receipt <= self.history.mark.skipped_to or not self.runs_twice()
 
     def subscribe(self) -> trio.MemoryReceiveChannel[notices.DeviceNotice]:
         """Return a channel of notices, starting with all known revocations. Unbounded, because notices are rare."""
@@ -234,7 +246,8 @@ class Device(Host):
 
     def _note_received(self, log_id: bytes, batch: EntryBatch | None = None) -> None:
         """Follow the device's own entries that peers return. Each may cost a new money log, within half the quota."""
-        if self.history.note_received(log_id, batch) and self.usage(Lane.MONEY).share < _RECOVERY_QUOTA_SHARE_MAX:
+        must_follow = self.history.note_received(log_id, batch) and self.follows_history()
+        if must_follow and self.usage(Lane.MONEY).share < _RECOVERY_QUOTA_SHARE_MAX:
             self._logs.recovered = self.history.recovered
 
     async def _read_taps(self, taps: Sequence[TapRef]) -> dict[TapRef, SignedTap]:

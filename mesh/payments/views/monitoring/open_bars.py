@@ -77,16 +77,16 @@ class OpenBarsView:
             if device.roles & SELLING and device.serial not in closed:
                 logs = self._logs.get(device.serial, {})
                 heard_ms = max((log.last_ms for log in logs.values()), default=None)
-                bars.append(OpenBar(device, heard_ms, _has_concurrent_logs(logs.items())))
+                bars.append(OpenBar(device, heard_ms, self.has_concurrent_logs(device.serial)))
         return sorted(bars, key=lambda bar: (bar.heard_ms or 0, bar.device.name))
 
-
-def _has_concurrent_logs(logs: Iterable[tuple[bytes, _Log]]) -> bool:
-    """Return True if two logs overlap in time and neither genesis lists the other."""
-    running: list[tuple[bytes, _Log]] = []
-    for log_id, log in sorted(logs, key=lambda item: (item[1].first_ms, item[0])):
-        running = [item for item in running if item[1].last_ms > log.first_ms]
-        if any(not log.knows_of(other_id) and not other.knows_of(log_id) for other_id, other in running):
-            return True
-        running.append((log_id, log))
-    return False
+    def has_concurrent_logs(self, serial: int, since_ms: int = 0) -> bool:
+        """Return True if two logs with entries from `since_ms` on overlap in time, and neither lists the other."""
+        logs = [item for item in self._logs.get(serial, {}).items() if item[1].last_ms >= since_ms]
+        running: list[tuple[bytes, _Log]] = []
+        for log_id, log in sorted(logs, key=lambda item: (item[1].first_ms, item[0])):
+            running = [item for item in running if item[1].last_ms > log.first_ms]
+            if any(not log.knows_of(other_id) and not other.knows_of(log_id) for other_id, other in running):
+                return True
+            running.append((log_id, log))
+        return False

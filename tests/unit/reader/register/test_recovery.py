@@ -1,9 +1,12 @@
 """A real device to which peers return its lost entries, in parts and in any order."""
 
+import copy
 import shutil
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
+import trio
 from click.testing import CliRunner
 
 from mesh.cli import main
@@ -18,13 +21,14 @@ from mesh.replication.events import BatchImported
 from mesh.shell.identity.keys import ROOT_FILE
 from mesh.shell.storage.damage import StoreMissing
 from mesh.shell.storage.ownership import ForeignStore
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.program.journal import open_journal
 from reader.register.commands import Register
 from reader.register.drawer import RegisterError, load_drawer
 from reader.register.receipt_issuer import ReceiptIssuer
 from reader.register.recovery import open_recovery
 from tests.support.devices.stored_logs import inspect_directory
-from tests.support.factory import LogWriter, Venue
+from tests.support.factory import NOON_MS, LogWriter, Venue
 from tests.support.register.money_log import cash, line
 
 EUR = Currency("EUR", 2)
@@ -39,10 +43,11 @@ class Bar:
     def __init__(self, directory, venue=None):
         self.enrolled = (venue or Venue()).device("Bar A", Role.READER)
         self.directory = self.enrolled.write_directory(directory)
+        self.runtime, self.receipt = SYSTEM_RUNTIME, 0
 
     @asynccontextmanager
     async def running(self):
-        async with open_device(self.directory) as self.device:
+        async with open_device(self.directory, surroundings=self.runtime) as self.device:
             self.recovery = await open_recovery(self.device, (await open_journal(self.device)).receipt)
             self.register = Register(self.device, await load_drawer(self.device), lambda: EUR, None)
             yield
@@ -57,10 +62,50 @@ class Bar:
         batch = validate_batch(log.log_id, log.entries[first_seq : last_seq + 1])
         self.device.post(BatchImported(parse_genesis(log.entries[0], self.device.root), batch))
 
+    def copy_to(self, directory):
+        other = copy.copy(self)
+        other.directory = shutil.copytree(self.directory, directory)
+        return other
+
+    async def sell(self):
+        """Write telemetry, as a heartbeat does, and the next sale. Return both batches with their geneses."""
+        self.receipt = max(self.receipt, self.recovery.receipt_floor()) + 1
+        written = [
+            await self.device.append(Lane.TELEMETRY, Kind.LATENCY, b""),
+            await self.device.append(Lane.MONEY, Kind.SALE, sale(self.receipt)),
+        ]
+        return [BatchImported(self.device.node.frontier.logs[one.log_id].genesis, one.run) for one in written]
+
+    def deliver(self, batches):
+        for batch in batches:
+            self.device.post(batch)
+
+    def warnings(self):
+        return [alert.code for alert in self.device.alerts.current()]
+
     async def refusal(self, command):
         with pytest.raises(RegisterError) as refused:
             await self.register.execute(command)
         return str(refused.value)
+
+
+class Clock:
+    """A wall clock and an uptime that advance by a second at each reading of the former."""
+
+    def __init__(self):
+        self.boot_ms, self._uptime_ms = NOON_MS, 0
+        self.runtime = replace(SYSTEM_RUNTIME, unix_ms=self._read, since_start=lambda: ("boot", self._uptime_ms))
+
+    def _read(self):
+        self._uptime_ms += 1000
+        return self.boot_ms + self._uptime_ms
+
+
+@pytest.fixture
+def clock(bar):
+    clock = Clock()
+    bar.runtime = clock.runtime
+    return clock
 
 
 @pytest.fixture
@@ -163,3 +208,72 @@ async def test_returned_end_of_a_log_is_no_fork(bar, tmp_path):
     result = CliRunner().invoke(main, ["log", "verify", str(bar.directory), "--root", str(bar.directory / ROOT_FILE)])
     assert result.exit_code == 0, result.output
     assert not any(stored.forks for stored in inspect_directory(bar.directory).logs())
+
+
+async def sell_in_turn(one, other, rounds):
+    """Return the receipt numbers. Each sale reaches the other machine before its next, as through a ledger."""
+    receipts = []
+    for seller, receiver in [(one, other), (other, one)] * rounds:
+        receiver.deliver(await seller.sell())
+        receipts.append(seller.receipt)
+    return receipts
+
+
+async def test_copy_at_another_site_is_reported_and_costs_no_further_logs_or_numbers(bar, clock, tmp_path):
+    other = bar.copy_to(tmp_path / "copy")
+    async with bar.running(), other.running():
+        early = await sell_in_turn(bar, other, 2)
+        logs = len(bar.device.history.money_logs())
+        late = await sell_in_turn(bar, other, 5)
+        assert len(bar.device.history.money_logs()) == logs
+        assert late == [receipt + count for count in range(1, 6) for receipt in early[-2:]]
+        assert len({*early, *late}) == 14
+        assert bar.warnings() == other.warnings() == ["duplicate"]
+        (reported,) = bar.device.views.open_bars.open_bars([bar.enrolled.certificate], ())
+        assert reported.runs_twice, "the night report agrees"
+
+
+async def test_register_says_that_it_was_copied(bar, clock, tmp_path, monkeypatch):
+    monkeypatch.setattr("reader.register.recovery._SETTLE_S", 0)
+    other, shown = bar.copy_to(tmp_path / "copy"), []
+    async with bar.running(), other.running(), trio.open_nursery() as nursery:
+        await sell_in_turn(bar, other, 2)
+
+        def show(reply):
+            shown.append(reply.panel)
+            nursery.cancel_scope.cancel()
+
+        await bar.recovery.run(bar.register.drawer, show)
+    assert shown[0].title == "COPIED" and "SD card was probably copied" in shown[0].staff
+
+
+async def test_restore_after_the_copy_has_stopped_is_a_restore(bar, clock, tmp_path):
+    other = bar.copy_to(tmp_path / "copy")
+    async with bar.running(), other.running():
+        await sell_in_turn(bar, other, 2)
+    restored = bar.copy_to(tmp_path / "backup")
+    async with bar.running():
+        assert bar.warnings() == []
+        lost = await bar.sell()
+    async with restored.running():
+        await restored.sell()
+        restored.deliver(lost)
+        assert restored.warnings() == ["history"]
+        assert restored.recovery.receipt_floor() > bar.receipt
+
+
+async def test_restore_on_a_slow_clock_follows_the_lost_entries_although_their_times_overlap(bar, clock, tmp_path):
+    restored, slow = bar.copy_to(tmp_path / "backup"), Clock()
+    restored.runtime, bar.receipt = slow.runtime, 5_000_000
+    async with bar.running():
+        lost = [batch for _ in range(3) for batch in await bar.sell()]
+    async with restored.running():
+        for _ in range(3):
+            await restored.sell()
+        restored.deliver(lost)
+        assert restored.device.runs_twice(), "the timestamps mislead"
+        _, following = await restored.sell()
+        assert restored.receipt > 5_100_000
+        assert lost[-1].run.log_id in {head.log_id for head in following.genesis.known_heads}
+        slow.boot_ms += 3_600_000
+        assert restored.warnings() == ["history"]
