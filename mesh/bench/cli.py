@@ -327,6 +327,10 @@ def _show_quantiles(rows: dict[str, dict[str, float]]) -> None:
 
 def _show_whole_tap(result: dict[str, Any]) -> None:
     _show_quantiles({"whole tap": result["total_ms"], **result["stages"]})
+    echo("Between the poll and the painting, as the reader timed it:")
+    _show_quantiles(result["reader_stages"])
+    echo("Other whole taps:")
+    _show_quantiles({"top-up": result["top_up_ms"], "first top-up": result["first_top_up_ms"]})
     chip, traffic = _chip_name(result), f"{result['host_commands']} commands and {result['line_bytes']} bytes"
     sales = format_count(result["taps"], "sale")
     echo(f"{sales} with the chip {chip}, each of up to {traffic} at {result['baud']:,} baud")

@@ -21,7 +21,7 @@ class PtyBoard:
     """A board whose line is paced at `baud`. `path` exists while it is plugged in, like a udev symlink."""
 
     def __init__(self, path: Path, baud: int = FASTEST_BAUD) -> None:
-        self.path, self.baud, self.board = path, baud, Transport()
+        self.path, self.baud, self.board = path, baud, Transport(wait_until=_sleep_until)
         self._thread: threading.Thread | None = None
 
     def plug_in(self) -> None:
@@ -59,11 +59,16 @@ class PtyBoard:
         os.close(slave)
 
     def _respond(self, master: int, frame: bytes) -> None:
-        self.board.write(frame)
-        command = self.board.history[-1]
-        work_s = (command.air_us + command.firmware_us) / 1e6
-        for delay_s in transfer_s(len(frame + ACK), self.baud), transfer_s(command.line_bytes, self.baud) + work_s:
-            answer = self.board.read(0)
-            time.sleep(max(0.0, command.received_s + delay_s - time.monotonic()))
-            if not self.board.is_unplugged:
-                os.write(master, answer)
+        received_s = time.monotonic() + transfer_s(len(frame), self.baud)
+        self._send(master, ACK, received_s)
+        response = self.board.execute(frame, received_s + transfer_s(len(ACK), self.baud))
+        self._send(master, response, self.board.history[-1].ended_s)
+
+    def _send(self, master: int, frame: bytes, ready_s: float) -> None:
+        _sleep_until(ready_s + transfer_s(len(frame), self.baud))
+        if not self.board.is_unplugged:
+            os.write(master, frame)
+
+
+def _sleep_until(monotonic_s: float) -> None:
+    time.sleep(max(0.0, monotonic_s - time.monotonic()))

@@ -7,12 +7,11 @@ PN532 on a paced serial line (:mod:`mesh.bench.serial_line`), so all modelled ti
 from __future__ import annotations
 
 import random
-import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import dropwhile
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import trio
 
@@ -26,10 +25,11 @@ from mesh.demo.event import ANY_PORT, LOOPBACK
 from mesh.demo.phone import browse, find_browser
 from mesh.demo.processes import DemoFailed, event
 from mesh.errors import LocalError
+from mesh.payments.entries.latency_body import Measure
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
 from reader.chips.opening import transfer_s
-from reader.chips.timing import Chip
+from reader.chips.timing import FIELD_GUARD_US, Chip
 from reader.program.tap_loop import MISSES_TO_BE_GONE
 
 SALES_PER_WRISTBAND: Final = 7
@@ -39,6 +39,11 @@ GUEST_DELAY_S: Final = (0.05, 0.2)
 PAGE_LOAD_ATTEMPTS: Final = 30
 PAINT_S_MAX: Final = 2.0
 STAGES: Final = ("waiting_for_poll", "air", "pn532_firmware", "serial_line", "software_and_disk", "paint")
+READER_STAGES: Final = tuple(stage.name.lower() for stage in Measure if Measure.READ <= stage <= Measure.COMMIT)
+"""The reader's own account of the time between the poll and the painting."""
+
+_Timing: TypeAlias = dict[str, float]
+"""A tap's total and stages in microseconds, and its commands and bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +56,14 @@ class WholeTapWorkload:
     seed: int = 1
 
 
+@dataclass(slots=True)
+class _Timings:
+    sales: list[_Timing] = field(default_factory=list)
+    top_ups: list[_Timing] = field(default_factory=list)
+    first_top_ups: list[_Timing] = field(default_factory=list)
+    """Those of blank wristbands, which get their password or keys."""
+
+
 def measure_whole_tap(workload: WholeTapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
     """Run the benchmark and return its JSON result. Raises `TapmeshError` without Chromium, or if a sale fails."""
     try:
@@ -61,12 +74,16 @@ def measure_whole_tap(workload: WholeTapWorkload, report: Callable[[str], None])
         line = PtyBoard(Path(scratch, "pn532"), workload.baud)
         line.plug_in()
         try:
-            taps = trio.run(_run_register, workload, Path(scratch), line, browser, report)
+            timings = trio.run(_run_register, workload, Path(scratch), line, browser, report)
         finally:
             line.unplug()
+    taps = timings.sales
     return {
         "total_ms": quantiles_ms(taps, "total"),
         "stages": {name: quantiles_ms(taps, name) for name in STAGES},
+        "reader_stages": {name: quantiles_ms(taps, name) for name in READER_STAGES},
+        "top_up_ms": quantiles_ms(timings.top_ups, "total"),
+        "first_top_up_ms": quantiles_ms(timings.first_top_ups, "total"),
         "host_commands": max(tap["commands"] for tap in taps),
         "line_bytes": max(tap["bytes"] for tap in taps),
         "baud": workload.baud,
@@ -89,26 +106,28 @@ async def _enrol_register(scratch: Path, *, is_keyed: bool) -> str:
 
 async def _run_register(
     workload: WholeTapWorkload, scratch: Path, line: PtyBoard, browser: str, report: Callable[[str], None]
-) -> list[dict[str, float]]:
+) -> _Timings:
     device = await _enrol_register(scratch, is_keyed=workload.is_keyed)
     options = ("--dir", device, "--device", f"tty:{line.path}:pn532", "--screen", "0", "--json", "--until-eof")
     local = ("--interface", LOOPBACK, "--listen", ANY_PORT, "--no-mdns")
     module = "mesh.bench.flash_process" if workload.disk is BenchDisk.FLASH else "mesh"
-    taps: list[dict[str, float]] = []
+    timings = _Timings()
     async with processes.open_processes() as group:
         reader = await group.start("the reader", "reader", "run", *options, *local, module=module)
         address = (await reader.expect("screen")).fields["address"]
         group.nursery.start_soon(browse, browser, address, scratch / "browser", (1280, 800))
         counter = _Counter(reader, line, workload.chip, random.Random(workload.seed))
         await counter.wait_for_page()
-        while len(taps) < workload.taps:
-            if len(taps) % SALES_PER_WRISTBAND == 0:
+        for number in range(workload.taps):
+            if number % SALES_PER_WRISTBAND == 0:
                 group.discard_output()
-                await counter.issue_wristband()
-            taps.append(await counter.time_sale())
-            if len(taps) % 100 == 0:
-                report(f"{len(taps)} of {workload.taps} taps")
-    return taps
+                counter.take_blank_wristband()
+                timings.first_top_ups.append(await counter.time_tap("topup 10.00"))
+                timings.top_ups.append(await counter.time_tap("topup 10.00"))
+            timings.sales.append(await counter.time_tap("sale 1.00"))
+            if (number + 1) % 100 == 0:
+                report(f"{number + 1} of {workload.taps} taps")
+    return timings
 
 
 class _Counter:
@@ -116,28 +135,26 @@ class _Counter:
 
     def __init__(self, reader: processes.ChildProcess, line: PtyBoard, chip: Chip, rng: random.Random) -> None:
         self._reader, self._line, self._chip, self._rng = reader, line, chip, rng
-        self._wristband = blank_image(None, chip)
+        self._wristband = ActiveChip(blank_image(None, chip))
 
     async def wait_for_page(self) -> None:
         for _attempt in range(PAGE_LOAD_ATTEMPTS):
-            if await self.issue_wristband():
+            self.take_blank_wristband()
+            if await self._pay("topup 20.00") is not None:
                 return
         raise LocalError("the measurement is invalid: the browser never painted a result")
 
-    async def issue_wristband(self) -> bool:
-        """Top up a blank wristband for the following sales. Return True if the page painted the result."""
-        self._wristband = blank_image(self._rng.randbytes(8), self._chip)
-        return await self._pay("topup 20.00") is not None
+    def take_blank_wristband(self) -> None:
+        self._wristband = ActiveChip(blank_image(self._rng.randbytes(8), self._chip))
 
-    async def time_sale(self) -> dict[str, float]:
-        """Return a sale's total and stages in microseconds, and its commands and bytes."""
-        if (timings := await self._pay("sale 1.00")) is None:
+    async def time_tap(self, order: str) -> _Timing:
+        if (timing := await self._pay(order)) is None:
             raise LocalError("the measurement is invalid: the browser did not paint a result")
-        return timings
+        return timing
 
-    async def _pay(self, order: str) -> dict[str, float] | None:
+    async def _pay(self, order: str) -> _Timing | None:
         """Enter an order, and tap once the last wristband counts as gone. Return None if nothing was painted."""
-        board, chip = self._line.board, ActiveChip(self._wristband)
+        board = self._line.board
         gone_at_poll = board.commands[IN_LIST_PASSIVE_TARGET] + MISSES_TO_BE_GONE + 1
         since = await self._reader.send_line(order)
         await self._reader.expect("amber", notice="armed", since=since)
@@ -146,24 +163,24 @@ class _Counter:
                 await trio.sleep(0.01)
         await trio.sleep(self._rng.uniform(*GUEST_DELAY_S))
         board.history.clear()
-        entered_s, entered_at = time.monotonic(), trio.current_time()
-        board.chip = present_chip(chip.image, chip.transceive)
+        chip = board.chip = present_chip(self._wristband)
         result = await self._reader.expect("green", "red", since=since)
-        board.chip, self._wristband, commands = None, chip.image, _commands_of_tap(list(board.history))
+        board.chip, commands = None, _commands_of_tap(list(board.history))
         if result.event == "red":
             raise LocalError(f"the measurement is invalid, a tap was refused: {result.fields['staff']}")
         if (painted := await self._reader.wait_for(PAINT_S_MAX, event("painted"), since=since)) is None:
             return None
         line_bytes = sum(command.line_bytes for command in commands)
         stages = {
-            "waiting_for_poll": (commands[0].received_s - entered_s) * 1e6,
-            "air": sum(command.air_us for command in commands),
+            "waiting_for_poll": (commands[0].began_s - chip.entered_s) * 1e6 - FIELD_GUARD_US,
+            "air": FIELD_GUARD_US + sum(command.air_us for command in commands),
             "pn532_firmware": sum(command.firmware_us for command in commands),
             "serial_line": transfer_s(line_bytes, self._line.baud) * 1e6,
             "paint": painted.fields["ms"] * 1e3,
         }
-        total_us = (result.at - entered_at) * 1e6 + stages["paint"]
+        total_us = painted.fields["monotonic_us"] - chip.entered_s * 1e6
         stages["software_and_disk"] = total_us - sum(stages.values())
+        stages |= {name: result.fields["stages_ms"].get(name, 0.0) * 1e3 for name in READER_STAGES}
         return stages | {"total": total_us, "commands": len(commands), "bytes": line_bytes}
 
 

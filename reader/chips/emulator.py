@@ -146,8 +146,12 @@ class ActiveChip:
     """One activation of an emulated chip, in memory and without delays. `image` reflects every command."""
 
     def __init__(self, image: CardImage, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
-        self.image = image
-        self._respond = activate_chip(image, random_bytes)
+        self.image, self._random_bytes = image, random_bytes
+        self.reset()
+
+    def reset(self) -> None:
+        """Begin a new activation."""
+        self._respond = activate_chip(self.image, self._random_bytes)
 
     def transceive(self, command: bytes) -> bytes:
         response = self._respond(command, self.image.memory)

@@ -12,9 +12,9 @@ Programming a Type 2 page takes 4110 us (NXP, NTAG203, rev. 3.0, figure 17; the 
 
 The NTAG 424 DNA data sheet (NXP, NT4H2421Gx, rev. 3.0) gives no processing times. They are taken from a timestamped
 capture of a real chip on an ACR1252U (github.com/Amperstrand/ntag424-applet, test/vectors/key-battery.wire.jsonl): the
-time from one command to the next, less the 2 ms that the fastest command took. Air time at 106 kbit/s is added in
-full. The capture has no MAC-mode reads, so ReadData is given the whole time of a plain read, in proportion to its
-length. That chip's frames are limited to 128 bytes, so its longer responses take two.
+time from one command to the next, less the 2 ms that the fastest command took, and less the air time. The capture
+reads 256 bytes in less time than 106 kbit/s allows, so it is *assumed* to run at 424. It has no reads or writes in MAC
+mode, which are given the time of plain ones. That chip's frames are limited to 128 bytes, so longer responses take two.
 """
 
 from __future__ import annotations
@@ -26,7 +26,15 @@ from typing import Final, NamedTuple, TypeAlias
 
 from reader.chips import iso_dep, ntag21x
 from reader.chips.ntag21x import PAGE_BYTES
-from reader.chips.ntag424_layout import KEYED_FIRST, KEYED_SLOT_BYTES, NATIVE_CLASS, NDEF_FILE, Native, data_header
+from reader.chips.ntag424_layout import (
+    DATA_HEADER_BYTES,
+    KEYED_FIRST,
+    KEYED_SLOT_BYTES,
+    NATIVE_CLASS,
+    NDEF_FILE,
+    Native,
+    data_header,
+)
 
 CARRIER_HZ: Final = 13.56e6
 BIT_US: Final = 128 / CARRIER_HZ * 1e6
@@ -45,20 +53,20 @@ ISO_DEP_COMMAND_US: Final = 500.0
 FRAME_HEAD_BYTES: Final = 3
 """Block number and CRC."""
 
-NTAG424_BLOCK_US: Final = 1000.0
-NTAG424_COMMAND_US: Final = 1000.0
-NTAG424_READ_BYTE_US: Final = 11_000 / 256
+NTAG424_BLOCK_US: Final = 500.0
+NTAG424_COMMAND_US: Final = 700.0
+NTAG424_READ_BYTE_US: Final = 5400 / 256
+_NTAG424_WRITE_US: Final = 2000.0
 _MAC_BYTES: Final = 8
 _NATIVE_COMMANDS: Final[dict[int, tuple[int, float]]] = {
-    Native.AUTHENTICATE: (16, 3000),
-    Native.CONTINUE: (32, 4000),
-    Native.CHANGE_FILE_SETTINGS: (_MAC_BYTES, 8000),
-    Native.CHANGE_KEY: (_MAC_BYTES, 11_000),
-    Native.GET_FILE_SETTINGS: (7, 2000),
+    Native.AUTHENTICATE: (16, 2600),
+    Native.CONTINUE: (32, 2400),
+    Native.CHANGE_FILE_SETTINGS: (_MAC_BYTES, 6500),
+    Native.CHANGE_KEY: (_MAC_BYTES, 9700),
+    Native.GET_FILE_SETTINGS: (7, 1200),
     Native.GET_KEY_VERSION: (1, NTAG424_COMMAND_US),
-    Native.WRITE_DATA: (_MAC_BYTES, NTAG424_COMMAND_US),
 }
-"""The response bytes and the chip's microseconds of each command, without those that depend on the data's length."""
+"""The response bytes and the chip's microseconds of the commands that do not read or write data."""
 
 
 class ExchangeTime(NamedTuple):
@@ -164,22 +172,25 @@ def _type_2_time(sent: bytes) -> ExchangeTime:
 
 def _iso_dep_work(chip: Chip, sent: bytes) -> tuple[int, int, float]:
     """Return the bytes of a command's response, the bytes that it programs, and its processing time."""
-    processing_us = NTAG424_COMMAND_US if chip is Chip.NTAG424 else ISO_DEP_COMMAND_US
+    is_424 = chip is Chip.NTAG424
+    command_us, byte_us = (NTAG424_COMMAND_US, NTAG424_READ_BYTE_US) if is_424 else (ISO_DEP_COMMAND_US, 0.0)
     if sent[0] == NATIVE_CLASS:
         length = int.from_bytes(sent[9:12], "little")
         if sent[1] == Native.READ_DATA:
-            return length + _MAC_BYTES, 0, processing_us + length * NTAG424_READ_BYTE_US
-        response_bytes, processing_us = _NATIVE_COMMANDS.get(sent[1], (0, processing_us))
-        return response_bytes, length if sent[1] == Native.WRITE_DATA else 0, processing_us
+            return length + sent[4] - DATA_HEADER_BYTES, 0, command_us + length * byte_us  # A MAC answers a MAC.
+        if sent[1] == Native.WRITE_DATA:
+            return max(0, sent[4] - DATA_HEADER_BYTES - length), length, _NTAG424_WRITE_US
+        response_bytes, processing_us = _NATIVE_COMMANDS.get(sent[1], (0, command_us))
+        return response_bytes, 0, processing_us
     match sent[1]:
-        case iso_dep.INS_SELECT if chip is Chip.ISO_DEP:
-            return iso_dep.SERIAL_BYTES, 0, processing_us
+        case iso_dep.INS_SELECT if not is_424:
+            return iso_dep.SERIAL_BYTES, 0, command_us
         case iso_dep.INS_READ_BINARY:
-            return sent[4], 0, processing_us
+            return sent[4], 0, command_us + sent[4] * byte_us
         case iso_dep.INS_UPDATE_BINARY:
-            return 0, sent[4], processing_us
+            return 0, sent[4], _NTAG424_WRITE_US if is_424 else command_us
         case _:
-            return 0, 0, processing_us
+            return 0, 0, command_us
 
 
 def _iso_dep_time(chip: Chip, sent: bytes) -> ExchangeTime:

@@ -132,5 +132,6 @@ class LineDisplay:
             self.show_reply(reply.followed_by)
 
     def on_painted(self, tap_id: bytes, at_us: int) -> None:
-        """Emit the delay between printing a tap's result and the page painting it."""
-        self._program.emit("painted", None, tap_id=tap_id.hex(), ms=round((at_us - self._shown_us) / 1000, 3))
+        """Emit the delay between printing a tap's result and the page painting it, and the time of the paint."""
+        ms = round((at_us - self._shown_us) / 1000, 3)
+        self._program.emit("painted", None, tap_id=tap_id.hex(), ms=ms, monotonic_us=at_us)

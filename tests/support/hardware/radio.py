@@ -8,30 +8,18 @@ import nfc.clf
 import nfc.clf.pn532
 
 from mesh.bench.pn532 import OnAntenna, Transport, present_chip
-from reader.chips.emulator import activate_chip
-from reader.chips.image import CardImage
+from reader.chips.emulator import ActiveChip
 from reader.chips.profile import ChipProfile, WristbandContext
 from reader.chips.radio import Radio
 
 CARD = WristbandContext(b"\x11" * 8, b"\x22" * 4, b"m" * 16)
 
 
-class Memory:
+class Memory(ActiveChip):
     """A wristband image with an emulated chip that applies writes to it."""
 
-    def __init__(self, image: CardImage) -> None:
-        self.image = image
-
     def on_antenna(self) -> OnAntenna:
-        """Newly activated."""
-        execute = activate_chip(self.image)
-
-        def answer(command: bytes) -> bytes:
-            response = execute(command, self.image.memory)
-            self.image = response.applied(self.image)
-            return response.data
-
-        return present_chip(self.image, answer)
+        return present_chip(self)
 
 
 def frontend(transport: Transport, driver: type = nfc.clf.pn532.Device) -> nfc.clf.ContactlessFrontend:

@@ -32,6 +32,30 @@ def test_page_of_a_type_2_chip_takes_five_milliseconds_of_which_four_are_program
     assert page.programming_us == 4110 and 4900 < page.total_us < 5100
 
 
+CAPTURED_MS = [
+    ("00A4040007D276000085010100", 0, 3),
+    ("9071000005000300000000", 16, 5),
+    ("90AF000020" + "00" * 33, 32, 6),
+    ("90F500000902D480D07876BC086300", 18, 4),
+    ("905F000019" + "00" * 26, 8, 9),
+    ("90C4000029" + "00" * 42, 8, 13),
+    ("906400000901F9610A50B26A809300", 9, 3),
+    ("908D00000902000000020000000000", 0, 5),
+    ("908D00005802000000510000" + "00" * 82, 0, 9),
+    ("90AD0000070200000000010000", 256, 14),
+]
+"""Commands of the capture that test_ntag424_evidence.py names, their response bytes, and the time to the next one."""
+
+
+@pytest.mark.parametrize(("apdu", "response_bytes", "captured_ms"), CAPTURED_MS)
+def test_ntag424_at_424_kbit_would_take_as_long_as_the_captured_chip(apdu, response_bytes, captured_ms):
+    sent = bytes.fromhex(apdu)
+    chained = (response_bytes + 1) // 125  # Each further frame has a head and an acknowledgement, of 3 bytes each.
+    frames_us = reader_frame_us(len(sent) + 3) + chip_frame_us(response_bytes + 5 + 6 * chained)
+    modelled_us = 2000 + command(Chip.NTAG424, sent).total_us - frames_us * 3 / 4
+    assert modelled_us / 1000 == pytest.approx(captured_ms, abs=1.2)  # Its resolution is 1 ms.
+
+
 @pytest.mark.parametrize("chip", Chip)
 def test_tap_fits_the_air_time_budget(chip):
     stages = whole_tap(chip)
