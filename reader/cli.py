@@ -28,6 +28,12 @@ DEVICE_HELP: Final = (
 )
 TEXTS_HELP: Final = "Language of the page, receipts and reports: de, fr, or a translation file (.po or .toml)."
 
+keep_field_option: Final = click.option(
+    "--keep-field/--no-keep-field",
+    default=True,
+    help="Keep a PN532's field on while an order waits for a wristband, for faster taps [default: yes].",
+)
+
 
 class CardTerminalType(EndpointType):
     """HOST:PORT, or "by hand" for a standalone terminal."""
@@ -51,6 +57,7 @@ def reader() -> None:
     default=False,
     help="Start even if the NFC reader is missing, and take other payments until it is connected.",
 )
+@keep_field_option
 @click.option(
     "--screen",
     "screen_port",
@@ -75,6 +82,7 @@ def run(  # noqa: PLR0913 - one for each option
     *,
     fills_terminal: bool,
     wait_for_device: bool,
+    keep_field: bool,
 ) -> None:
     """Take orders and payments until stopped.
 
@@ -96,7 +104,7 @@ def run(  # noqa: PLR0913 - one for each option
         from reader.program.run import run_reader  # noqa: PLC0415
 
     require_screen_for_tablets(tablets, screen_port)
-    equipment = EquipmentOptions(card_terminal, printer, device_path != "none", wait_for_device)
+    equipment = EquipmentOptions(card_terminal, printer, device_path != "none", wait_for_device, keep_field)
     translator = ENGLISH if texts is None else load_translator(texts, options.directory)
     screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
     options = replace(options, program="reader", own_catalogue=translator.own_catalogue)
@@ -148,7 +156,8 @@ def warm(directory: Path, device_path: str, as_json: bool) -> None:
 @click.option(
     "--pulls",
     type=click.IntRange(0, 20),
-    help=f"Times to pull each wristband away by hand, without and with keys [default: {PULLS} on a terminal, else 0].",
+    help="Times to pull each wristband away by hand, without and with keys. A PN532 waits for its return with "
+    f"--keep-field and --no-keep-field in turn [default: {PULLS} on a terminal, else 0].",
 )
 @click.option("--report", type=FILE, help="File for the report [default: hardware-test-DATE-TIME.json].")
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")

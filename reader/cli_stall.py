@@ -24,7 +24,7 @@ from mesh.payments.views.config.settings import settings_in
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Json, Output
-from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType
+from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType, keep_field_option
 
 _DEFAULT_CURRENCY: Final = "EUR"
 _SAVED_OPTIONS: Final = ("device_path", "screen_port", "card_terminal", "printer", "texts")
@@ -61,6 +61,7 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)
 @click.option("--device", "device_path", default="none", show_default=True, help=DEVICE_HELP)
+@keep_field_option
 @click.option(
     "--screen",
     "screen_port",
@@ -146,7 +147,9 @@ def open_command(
     device_path, card_terminal = settings["device_path"], settings["card_terminal"]
     screens = ScreenOptions(settings["screen_port"], opened=opened, texts=translator)
     is_saved = "device_path" not in explicit  # A saved NFC reader has worked before, so it is only unplugged.
-    equipment = EquipmentOptions(card_terminal, settings["printer"], device_path != "none", is_saved)
+    equipment = EquipmentOptions(
+        card_terminal, settings["printer"], device_path != "none", is_saved, settings["keep_field"]
+    )
     run_reader(options, device_path, screens, equipment, Output(as_json, shows_text=_is_relevant))
     if not as_json:
         echo(f"Stopped. To see the takings: tapmesh report {directory}")

@@ -77,7 +77,7 @@ class OnAntenna:
 
 def present_chip(wristband: ActiveChip) -> OnAntenna:
     """Return a wristband as it enters the field."""
-    kind = wristband.image.chip
+    kind, link = wristband.image.chip, BlockLink()
 
     def execute(command: bytes) -> bytes:
         chip.air_us += timing.command(kind, command).total_us
@@ -94,7 +94,6 @@ def present_chip(wristband: ActiveChip) -> OnAntenna:
         chip.state, link = ChipState.ISO_DEP, BlockLink(timing.FRAME_BYTES[kind] - timing.FRAME_HEAD_BYTES)
         return ANSWERS_TO_SELECT[kind]
 
-    link = BlockLink()
     sak, answer = (TYPE_2_SAK, execute) if kind in timing.LAYOUTS else (ISO_DEP_BIT, exchange_block)
     chip = OnAntenna(wristband.image.uid, sak, answer, wristband.reset)
     return chip
@@ -142,7 +141,8 @@ class Transport:
         if self.is_unplugged:
             raise OSError(errno.ENODEV, "No such device")
         if bytes(frame) != ACK:
-            self.answers += [ACK, self.execute(bytes(frame), time.monotonic())]
+            free_s = self._began_s + (self._air_us + self._firmware_us) / 1e6  # The model's clock can be ahead.
+            self.answers += [ACK, self.execute(bytes(frame), max(free_s, time.monotonic()))]
 
     def read(self, timeout: int) -> bytearray:
         return bytearray(self.answers.popleft())
@@ -195,6 +195,8 @@ class Transport:
             case ((0x44 | 0x52), _):  # InDeselect, InRelease
                 if (chip := self.chip) is not None and chip.state is not ChipState.IDLE:
                     chip.state = ChipState.HALTED
+            case _:
+                pass
 
     def _poll(self, modulation: int) -> bytes:
         self.registers |= REGISTERS_AFTER_POLL

@@ -173,7 +173,7 @@ class BenchHardware:
 
     # -- Antenna ---------------------------------------------------------------------------------------------------
 
-    def poll(self) -> DetectedChip | None:
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         self._presented.wait(POLL_S)
         image = self.image
         if image is None:
@@ -200,7 +200,7 @@ class BenchHardware:
         emulated_us = (time.monotonic_ns() - began_ns) / 1000
         self.passed_us[stage] += round(emulated_us)
         self._on_air_us += air_us - emulated_us
-        if stage is not Measure.WRITE and stage not in self._stages:
+        if not self._stages or (stage is not Measure.WRITE and stage not in self._stages):
             self._spend_air_time()
         return response
 

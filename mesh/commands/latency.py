@@ -35,7 +35,7 @@ TOTALS: Final = (Measure.TOTAL, Measure.OWN, Measure.REFUSED, Measure.UNFINISHED
 FINGERPRINT_DIGITS_SHOWN: Final = 8
 """Digits shown for readers that share a name, and the shortest prefix that `--reader` accepts."""
 LABELS: Final = {
-    Measure.TOTAL: "whole tap",
+    Measure.TOTAL: "approved taps",
     Measure.OWN: "software overhead",
     Measure.REFUSED: "declined taps",
     Measure.UNFINISHED: "unfinished taps",
@@ -62,8 +62,9 @@ def latency(query: str | None, place: Path | None, directory: Path | None, follo
     Covers every reader whose logs the device in DIR stores. Readers report ten seconds after their first tap, then at
     growing intervals of up to ten minutes, and on shutdown. Read-only; safe while the device is running.
 
-    'whole tap' measures approved taps. 'unfinished taps' left the order open: the wristband was removed too early, or
-    the reader had to wait for staff or the settlement service.
+    Times run from the poll that found the wristband to the result on the screen. The guest also waits for that poll:
+    'tapmesh bench tap --whole' includes it. 'unfinished taps' left the order open: the wristband was removed too
+    early, or the reader had to wait for staff or the settlement service.
 
     \b
     Examples:
@@ -160,7 +161,7 @@ def report_lines(report: LatencyReport) -> list[str]:
     venue = report.venue
     if not venue.distributions:
         return ["No taps were measured in this device's logs. A reader first reports ten seconds after its first tap."]
-    lines = [*_tables(venue), "", "Whole tap by reader (--reader NAME shows its stages)"]
+    lines = [*_tables(venue), "", "Approved taps by reader (--reader NAME shows its stages)"]
     lines += [
         _format_row(f"  {_reader_label(reader, report.readers)}", reader.latency, Measure.TOTAL)
         for reader in report.readers
@@ -178,7 +179,9 @@ def _tables(latency: LatencyStats) -> list[str]:
         measured = [measure for measure in measures if measure in latency.distributions]
         return [_format_row(indent + measure_label(measure), latency, measure) for measure in measured]
 
-    heading = f"{'Latency in ms':<34}{'Taps':>8}" + "".join(f"{name.replace('_', '.'):>9}" for name in QUANTILES)
+    heading = f"{'From poll to result, in ms':<34}{'Taps':>8}" + "".join(
+        f"{name.replace('_', '.'):>9}" for name in QUANTILES
+    )
     return [heading, *rows(TOTALS, ""), "", "Stages", *rows(STAGES), "", "Time spent waiting for", *rows(CAUSES)]
 
 

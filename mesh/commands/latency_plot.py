@@ -11,7 +11,7 @@ from mesh.payments.entries.latency import LatencyStats
 from mesh.payments.entries.latency_body import Measure
 from mesh.shell.system.plot import Axis, Line, draw_plot
 
-CURVES: Final = (("whole tap", "t", "cyan", Measure.TOTAL), ("software overhead", "o", "magenta", Measure.OWN))
+CURVES: Final = (("approved taps", "t", "cyan", Measure.TOTAL), ("software overhead", "o", "magenta", Measure.OWN))
 _COLUMNS_MAX: Final = 90
 _STEPS: Final = 120
 

@@ -19,6 +19,8 @@ import nfc.clf.pn53x
 HOST_S: Final = 0.1
 """The margin that nfcpy adds to a chip timeout for the link between host and reader, in seconds."""
 LONGEST_LIMIT: Final = 15
+POLLS_PER_FIELD: Final = 75
+"""About a second. A chip whose selection failed halfway may stay silent until the field is reset."""
 _NO_ANSWER: Final = 0x01
 _TYPE_A_106: Final = 0x00
 _TYPE_A_106_WITHOUT_CRC: Final = 0x00
@@ -59,14 +61,20 @@ class Pn532Channel:
     def __init__(self, frontend: Any) -> None:
         self._frontend = frontend
         self._is_type_2 = False
+        self._empty_polls = 0
         self._limit_index: int | None = None
 
-    def sense(self) -> Any:
-        """Return the Type A target in the field, or None. The field must be off, and is off again after None."""
+    def sense(self, *, keep_field: bool = False) -> Any:
+        """Return the Type A target in the field, or None. After a target, reset the field before the next call.
+
+        An empty field is switched off, or with `keep_field` only once in :data:`POLLS_PER_FIELD`.
+        """
         with self._device() as device:
             response = device.chipset.in_list_passive_target(1, _TYPE_A_106, b"")
+            self._empty_polls = (self._empty_polls + 1) % POLLS_PER_FIELD if keep_field and response is None else 0
             if response is None:
-                device.mute()
+                if not self._empty_polls:
+                    device.mute()
                 return None
             self._is_type_2 = not response[2] & _PROTOCOL_BITS
             if self._is_type_2:  # The board would report the 4-bit ACK as a CRC error, so nfcpy checks the CRC.

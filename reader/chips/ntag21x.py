@@ -26,7 +26,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.messages import _
-from mesh.payments.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
+from mesh.payments.entries.packed_record import (
+    MAC_RECORD_BYTES,
+    PACKED_SLOT_BYTES,
+    derive_chip_password,
+    expand,
+    has_valid_mac,
+    pack,
+)
 from reader.chips.profile import (
     READ_LOCKED,
     ChipIdentity,
@@ -123,11 +130,13 @@ class Ntag21xChip:
         self._layout = NTAG215
         self._card = b""
         self._event = b""
+        self._mac_key = b""
         self._password = b""
         self._password_ack = b""
         self._dynamic_lock = self._config = self._access = bytes(PAGE_BYTES)
         self._slots = (bytes(SLOT_BYTES), bytes(SLOT_BYTES))
         self._is_authenticated = False
+        self._begun: tuple[int, bytes] | None = None
 
     @property
     def capacity(self) -> int:
@@ -151,12 +160,7 @@ class Ntag21xChip:
 
     def select(self) -> ChipIdentity:
         """Identify the chip model, or raise :class:`ChipRefused` if it is unsupported."""
-        try:
-            version = self._transceive(bytes([GET_VERSION]))
-        except ChipLost:
-            if not self._is_there():
-                raise
-            version = b""
+        version = self._ask_version() or self._ask_version()  # One silence can be a lost response.
         version = version[:MINOR_VERSION] + bytes(1) + version[MINOR_VERSION + 1 :]
         layout = VERSIONS.get(version)
         if layout is None:
@@ -164,6 +168,14 @@ class Ntag21xChip:
             raise ChipRefused(_("this wristband cannot be used: its chip is {chip}").format(chip=description))
         self._layout = layout
         return ChipIdentity(self._uid, b"")
+
+    def _ask_version(self) -> bytes:
+        try:
+            return self._transceive(bytes([GET_VERSION]))
+        except ChipLost:
+            if not self._is_there():
+                raise
+            return b""
 
     def enter(self, card: WristbandContext | None) -> None:
         if card is None:
@@ -180,7 +192,7 @@ class Ntag21xChip:
                     "--allow-ntag'"
                 ).format(chip=self._layout.name)
             )
-        self._card, self._event = card.card, card.event
+        self._card, self._event, self._mac_key = card.card, card.event, card.mac_key
         self._password, self._password_ack = derive_chip_password(card.mac_key, card.card)
 
     def read_slots(self) -> tuple[bytes, bytes]:
@@ -202,6 +214,21 @@ class Ntag21xChip:
             raise ChipRefused(READ_LOCKED)
         return self._expand(slot)
 
+    def can_begin_write(self, index: int, data: bytes) -> bool:
+        """Return True if :meth:`begin_write` is safe. It is not on a first tap, or after a tear.
+
+        The last page has half of the MAC. While it differs from the record's, the slot is merely broken.
+        """
+        old = self._slots[index]
+        is_whole = not any(old) or has_valid_mac(self._mac_key, self._expand(old))
+        is_ready = self._config == self._protected_config and not self._access[0] & (PROT | AUTHLIM)
+        return is_ready and is_whole and old[-PAGE_BYTES:] != data[-PAGE_BYTES:]
+
+    def begin_write(self, index: int, data: bytes) -> None:
+        """Write all but the last page of a record. :meth:`write_slot` with the same arguments writes the rest."""
+        self._write_pages(index, pack(data), range(SLOT_PAGES - 1))
+        self._begun = index, data
+
     def write_slot(self, index: int, data: bytes) -> None:
         """Write a slot and protect it.
 
@@ -218,7 +245,8 @@ class Ntag21xChip:
         if not is_protected and not self._is_authenticated:
             self._write(layout.config + PASSWORD_AT, self._password)
             self._write(layout.config + ANSWER_AT, self._password_ack + bytes(2))
-        self._write_pages(index, pack(data))
+        begun, self._begun = self._begun, None
+        self._write_pages(index, pack(data), range(SLOT_PAGES - 1 if begun == (index, data) else 0, SLOT_PAGES))
         if not is_protected:
             self._write(layout.config, self._protected_config)
             self._config = self._protected_config
@@ -226,7 +254,7 @@ class Ntag21xChip:
     def reset(self) -> None:
         """Erase both slots, whatever the balance, and remove the password. Call :meth:`read_slots` first."""
         for index in range(SLOTS):
-            self._write_pages(index, bytes(SLOT_BYTES))
+            self._write_pages(index, bytes(SLOT_BYTES), range(SLOT_PAGES))
         self._write(self._layout.config, FACTORY_CONFIG)
         self._write(self._layout.config + PASSWORD_AT, FACTORY_PASSWORD)
         self._write(self._layout.config + ANSWER_AT, bytes(PAGE_BYTES))
@@ -265,9 +293,9 @@ class Ntag21xChip:
             raise ChipRefused(f"the wristband returned {len(data)} bytes instead of {last - first + 1} pages")
         return data
 
-    def _write_pages(self, index: int, slot: bytes) -> None:
+    def _write_pages(self, index: int, slot: bytes, numbers: range) -> None:
         first = self._layout.first + index * SLOT_PAGES
-        for number in range(SLOT_PAGES):
+        for number in numbers:
             self._write(first + number, slot[number * PAGE_BYTES :][:PAGE_BYTES])
 
     def _write(self, page: int, data: bytes) -> None:

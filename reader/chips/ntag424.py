@@ -1,7 +1,8 @@
 """Profile of NTAG 424 DNA, keyed or unkeyed. docs/spec/card.md is normative.
 
-The settings of the NDEF file say which it is. An unkeyed chip is read and written like any ISO-DEP chip. A keyed one
-names the key generation that may access the file, and is read and written in MAC mode after mutual authentication.
+The settings of the NDEF file say which it is. An unkeyed chip is read and written in plain mode. A keyed one names the
+key generation that may access the file, and is read and written in MAC mode after mutual authentication. Any other
+Type 4 chip gets ISO commands.
 
 Personalisation, rotation and reset are sequences of atomic commands whose progress can be read from the chip, as key
 versions and file settings. Any device therefore resumes them after a tear, and knows which key applies.
@@ -89,6 +90,11 @@ class Ntag424Chip(IsoDepChip):
         return self._settings is not None
 
     @property
+    def confirms_writes(self) -> bool:
+        """True for an NTAG 424 DNA, which stores all of a single frame or none (NXP, NT4H2421Gx, rev. 3.0, 8.2.3.1)."""
+        return self._settings is not None
+
+    @property
     def has_record(self) -> bool:
         assert self._slots is not None, "read_slots() must be called first"
         return any(map(_record_in, self._slots))
@@ -98,13 +104,15 @@ class Ntag424Chip(IsoDepChip):
         if self._is_emulated and (emulated := self._select_emulator_application()) is not None:
             return emulated
         self._command(SELECT_TYPE_4)
+        self._slots_offset = NDEF_FIRST
         unkeyed = ChipIdentity(self._uid, b"")
         self._adopt(self._link.file_settings() if len(self._uid) == UID_BYTES else None)
         if self._generation is not None:
             return ChipIdentity(self._uid, KEYED_SERIAL)
-        if self._settings is not None and FREE not in self._settings.readers:
+        if self._settings is None:
+            self._select_ndef_file()
+        elif FREE not in self._settings.readers:
             raise ChipRefused(READ_LOCKED)
-        self._select_ndef_file()
         return unkeyed
 
     def enter(self, card: WristbandContext | None) -> None:
@@ -138,10 +146,21 @@ class Ntag424Chip(IsoDepChip):
         return restore(self._link.read(keyed_offset(index), KEYED_SLOT_BYTES), self._context.card, self._context.event)
 
     def write_slot(self, index: int, data: bytes) -> None:
-        if self._context is None:
-            super().write_slot(index, data)
-        else:
+        if self._context is not None:
             self._link.write(keyed_offset(index), shorten(data))
+        elif self._settings is not None:
+            self._link.write(NDEF_FIRST + index * self.capacity, data)
+        else:
+            super().write_slot(index, data)
+
+    def _read_file(self, offset: int, length: int) -> bytes:
+        if self._settings is not None:
+            try:
+                return self._link.read(offset, length)
+            except ChipRefused:  # A DESFire can have the same file settings, but another command set.
+                self._adopt(None)
+                self._select_ndef_file()
+        return super()._read_file(offset, length)
 
     def _find_obstacle(self, slots: tuple[bytes, bytes]) -> ChipObstacle | None:
         if self._settings is not None and FREE not in self._settings.writers:

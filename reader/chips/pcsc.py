@@ -73,7 +73,7 @@ class PcscAntenna:
                 return ()
         return (_BEEPS,)
 
-    def poll(self) -> DetectedChip | None:
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         self._end_session()
         self._refresh_state(POLL_MS if self._card is None else 0)
         if not self._state.has_card:

@@ -129,8 +129,11 @@ class Antenna(Protocol):
     Not thread-safe, except that :meth:`close` may be called from another thread.
     """
 
-    def poll(self) -> DetectedChip | None:
-        """Poll once and return the chip in the field, if any."""
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
+        """Poll once and return the chip in the field, if any.
+
+        `keep_field` allows an empty field to stay on until the next poll, which then finds a chip sooner.
+        """
 
     def activate(self, found: DetectedChip) -> ChipProfile:
         """Activate the chip found by the last poll, or raise :class:`ChipLost`."""

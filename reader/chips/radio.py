@@ -51,7 +51,7 @@ UDP_PORT_DEFAULT: Final = 54321
 NO_DEVICE: Final = "none"
 """Device path for a register without an NFC reader."""
 NO_RADIO_S: Final = 0.03
-SALE_BYTES: Final = 900
+SALE_BYTES: Final = 730
 """About the serial traffic of a sale with a keyed NTAG 424 DNA, which has the most."""
 _UDP: Final = re.compile(r"udp(?::(?P<host>[^:]+))?(?::(?P<port>[0-9]{1,5}))?")
 
@@ -72,14 +72,14 @@ class Radio:
         device = self._frontend.device
         return "emulator" if isinstance(device, LoopbackReader) else str(device)
 
-    def poll(self) -> DetectedChip | None:
-        """Poll once, first resetting the field if a chip was in it.
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
+        """Poll once, first resetting the field if a chip was in it: a selected chip ignores requests.
 
         Driver errors are retried so that a corrupt frame or brief overheating does not stop the reader.
         """
         for pause_s in PAUSES_S:
             try:
-                return self._sense()
+                return self._sense(keep_field=keep_field)
             except DRIVER_ERRORS as error:
                 is_unplugged = isinstance(error, OSError) and error.errno == errno.ENODEV
                 if is_unplugged or self._frontend.device is None:
@@ -87,7 +87,7 @@ class Radio:
             self._field_used = True  # The failed poll may have selected a chip.
             self._drain_late_frames(pause_s)
         try:
-            return self._sense()
+            return self._sense(keep_field=keep_field)
         except DRIVER_ERRORS as error:
             raise NoReaderDevice(_device_lost_message(error)) from error
 
@@ -97,14 +97,17 @@ class Radio:
             for _frame in range(LATE_FRAMES_MAX):
                 self._frontend.device.chipset.transport.read(int(pause_s * 1000))
 
-    def _sense(self) -> DetectedChip | None:
+    def _sense(self, *, keep_field: bool) -> DetectedChip | None:
         try:
             if self._field_used:
                 self._frontend.device.mute()
                 time.sleep(FIELD_OFF_S)
                 self._field_used = False
             began_us = time.monotonic_ns() // 1000
-            target = self._pn532.sense() if self._pn532 else self._frontend.sense(nfc.clf.RemoteTarget("106A"))
+            if self._pn532 is None:
+                target = self._frontend.sense(nfc.clf.RemoteTarget("106A"))
+            else:
+                target = self._pn532.sense(keep_field=keep_field)
         except nfc.clf.CommunicationError:
             return None
         if target is None or not target.sel_res:
@@ -182,7 +185,7 @@ class Radio:
 class NoRadio:
     """Implements :class:`reader.chips.profile.Antenna` for a register that takes cash and cards only."""
 
-    def poll(self) -> None:
+    def poll(self, *, keep_field: bool = False) -> None:
         """Sleep briefly, so that the polling loop does not spin."""
         time.sleep(NO_RADIO_S)
 
@@ -208,11 +211,11 @@ class LazyRadio:
         """Those of the hardware, while it is open."""
         return getattr(self._radio, "warnings", ())
 
-    def poll(self) -> DetectedChip | None:
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         if self._radio is None:
             self._radio = open_radio(self._path)
         try:
-            return self._radio.poll()
+            return self._radio.poll(keep_field=keep_field)
         except NoReaderDevice:
             self.close()
             raise

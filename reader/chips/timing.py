@@ -218,39 +218,37 @@ def tap_commands(
     """
     if chip in LAYOUTS:
         return ntag21x.tap_commands(LAYOUTS[chip], is_first=is_first)
-    plain = iso_dep.tap_commands(is_type_4=chip is Chip.NTAG424)
     if chip is Chip.ISO_DEP:
-        return plain
-    plain.insert(1, ("read", Native.GET_FILE_SETTINGS.apdu(bytes([NDEF_FILE]))))
+        return iso_dep.tap_commands(is_type_4=False)
+    reads = [iso_dep.SELECT_TYPE_4, Native.GET_FILE_SETTINGS.apdu(bytes([NDEF_FILE]))]
+    if is_first or not is_keyed:
+        reads.append(Native.READ_DATA.apdu(data_header(iso_dep.NDEF_FIRST, iso_dep.FILE_BYTES)))
     if is_first:
-        plain.insert(-2, ("read", bytes([0x00, iso_dep.INS_READ_BINARY, 0, 0, 2])))
-    return _keyed_commands(plain, is_first=is_first, rotates=rotates) if is_keyed else plain
+        reads.append(Native.READ_DATA.apdu(data_header(0, 2)))
+    if is_keyed:
+        reads += _keyed_reads(is_first=is_first, rotates=rotates)
+    size, mac_bytes = (KEYED_SLOT_BYTES, _MAC_BYTES) if is_keyed else (iso_dep.FILE_BYTES // iso_dep.SLOTS, 0)
+    write = Native.WRITE_DATA.apdu(data_header(0, size) + bytes(size + mac_bytes))
+    return [*(("read", sent) for sent in reads), ("write", write)]
 
 
-def _keyed_commands(plain: list[tuple[str, bytes]], *, is_first: bool, rotates: bool) -> list[tuple[str, bytes]]:
-    mac, slot = bytes(_MAC_BYTES), data_header(KEYED_FIRST, KEYED_SLOT_BYTES)
+def _keyed_reads(*, is_first: bool, rotates: bool) -> list[bytes]:
+    mac = bytes(_MAC_BYTES)
     authenticate = [Native.AUTHENTICATE.apdu(bytes(2)), Native.CONTINUE.apdu(bytes(32))]
     change_key = Native.CHANGE_KEY.apdu(bytes(1 + 32) + mac)
     switch_key = [Native.CHANGE_FILE_SETTINGS.apdu(bytes(1 + 16) + mac), *authenticate]
     if is_first:
-        opening, versions = plain[:-2], 5 * [Native.GET_KEY_VERSION.apdu(bytes(1))]
-        read = [*versions, *authenticate, change_key, *authenticate, *4 * [change_key], *switch_key]
-    else:
-        opening, read_both = plain[:2], Native.READ_DATA.apdu(data_header(KEYED_FIRST, 2 * KEYED_SLOT_BYTES) + mac)
-        read = [*authenticate, *(switch_key if rotates else []), read_both]
-    return [
-        *opening,
-        *(("read", sent) for sent in read),
-        ("write", Native.WRITE_DATA.apdu(slot + bytes(KEYED_SLOT_BYTES) + mac)),
-        ("read_back", Native.READ_DATA.apdu(slot + mac)),
-    ]
+        versions = 5 * [Native.GET_KEY_VERSION.apdu(bytes(1))]
+        return [*versions, *authenticate, change_key, *authenticate, *4 * [change_key], *switch_key]
+    read_both = Native.READ_DATA.apdu(data_header(KEYED_FIRST, 2 * KEYED_SLOT_BYTES) + mac)
+    return [*authenticate, *(switch_key if rotates else []), read_both]
 
 
 def whole_tap(
     chip: Chip, *, is_first: bool = False, is_keyed: bool = False, rotates: bool = False
 ) -> dict[str, ExchangeTime]:
     """Return the chip's time per stage of an approved tap. The options are those of :func:`tap_commands`."""
-    stages = {"sense": activation(chip)}
+    stages = {"sense": activation(chip), "read": NOTHING, "write": NOTHING, "read_back": NOTHING}
     for stage, sent in tap_commands(chip, is_first=is_first, is_keyed=is_keyed, rotates=rotates):
-        stages[stage] = stages.get(stage, NOTHING).plus(command(chip, sent))
+        stages[stage] = stages[stage].plus(command(chip, sent))
     return stages

@@ -52,8 +52,8 @@ class Sample:
         self.tear: Tear | None = None
         """Cleared when it has happened."""
 
-    def poll(self) -> DetectedChip | None:
-        found = self._antenna.poll()
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
+        found = self._antenna.poll(keep_field=keep_field)
         return found if found is not None and found.uid == self.uid else None
 
     def connect(self, found: DetectedChip) -> ChipLink:

@@ -57,7 +57,8 @@ class Scenario:
             await self._sell(till)
             if is_keyed:
                 await self._check_keys(till)
-            for _pull in range(self._pulls):
+            for number in range(self._pulls):
+                till.keeps_field = number % 2 == 0
                 await self._pull(till)
             with self._step("Final balance") as step:
                 self._check_balance(await till.tap(), Balance)
@@ -98,7 +99,7 @@ class Scenario:
                 was_removed = True
                 self._instruct("Put it back.")
 
-        with self._step("Pulled away by hand") as step:
+        with self._step(f"Pulled away by hand, field {'kept on' if till.keeps_field else 'off between polls'}") as step:
             self._instruct("Pull the wristband away quickly, now.")
             till.on_removed = on_removed
             for _tap in range(PULL_TAPS_MAX):
@@ -109,6 +110,8 @@ class Scenario:
             else:
                 raise NoWristband("the wristband was not pulled away")
             step.detail = "during a write" if till.torn_writes > torn_before else "between two writes"
+            if till.keeps_field and till.needed_field_reset:
+                step.detail += "; found only after a field reset: if that happens again, set keep_field = false"
 
     async def _pay(self, till: Till, step: Step, operation: Operation, amount: int, tear: Tear | None = None) -> None:
         self._sample.tear = tear

@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Operation
+from reader.chips.line import POLLS_PER_FIELD
 from reader.chips.link import open_driver
 from reader.chips.profile import ChipProfile, DetectedChip, NoReaderDevice
 from reader.hardware_test.event import NAME, ThrowawayJournal, ThrowawayVenue, open_throwaway_till
@@ -30,6 +31,10 @@ class Till:
         self.on_removed: Callable[[], None] = lambda: None
         """Called in the worker thread whenever the wristband is missing during a tap."""
         self.torn_writes = 0
+        self.keeps_field = True
+        """The test decides this, not the tap loop, so that a torn tap tries it too."""
+        self.needed_field_reset = False
+        """True if the wristband's latest return was noticed only when the field had just been reset."""
         self._token, self._ended = trio.lowlevel.current_trio_token(), trio.Event()
         self._is_tapping = False
         self._hidden_polls = self._misses = self._attempts = 0
@@ -61,7 +66,7 @@ class Till:
             self._outcome, self._is_tapping = outcome, False
             self._token.run_sync_soon(self._ended.set)  # The caller may be the worker thread.
 
-    def poll(self) -> DetectedChip | None:
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         if not self._is_tapping:
             time.sleep(_IDLE_S)
             return None
@@ -69,10 +74,12 @@ class Till:
             self._hidden_polls -= 1
             return None
         try:
-            found = self._sample.poll()
+            found = self._sample.poll(keep_field=self.keeps_field)
         except NoReaderDevice as error:
             self._end(error)
             return None
+        if found is not None and self._misses:
+            self.needed_field_reset = self._misses % POLLS_PER_FIELD == 0
         self._misses = self._misses + 1 if found is None else 0
         if self._misses >= MISSES_TO_BE_GONE:
             self.on_removed()
@@ -123,6 +130,7 @@ async def open_till(sample: Sample) -> AsyncIterator[Till]:
             device.surroundings,
             ask_card_terminal=no_card_terminal,
         )
+        loop.always_reads_back = True
         nursery.start_soon(loop.run, receive)
         nursery.start_soon(loop.antenna_monitor.run, till.on_antenna_changed)
         yield till

@@ -117,6 +117,7 @@ async def serve(
     app = _ReaderApp(program, radio, venue, journal, fiscal, attached, send)
     recovery = await open_recovery(device, journal.receipt)
     app.tap_loop.follow(recovery)
+    app.tap_loop.keeps_field = equipment.keeps_field
     with app.gc_pauses:
         async with trio.open_nursery() as nursery:
             await app.start_screens(nursery, screens)
@@ -231,6 +232,8 @@ class _ReaderApp:
 
     async def start_screens(self, nursery: trio.Nursery, screens: ScreenOptions) -> None:
         if screens.page_port is not None:
+            token = trio.lowlevel.current_trio_token()
+            self.tap_loop.on_expected = lambda result: token.run_sync_soon(self._live.preview, result)
             touches = TouchQueue(self._live)
             info = PageInfo(
                 self._program.device,

@@ -32,6 +32,7 @@ class EquipmentOptions:
     takes_wristbands: bool = True
     waits_for_antenna: bool = False
     """True to start even if the NFC reader is missing."""
+    keeps_field: bool = True
 
 
 @dataclass(frozen=True, slots=True)

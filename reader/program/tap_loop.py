@@ -22,10 +22,12 @@ from mesh.payments.entries.sale import NONCE_BYTES
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
-from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock
+from mesh.shell.system.tap_delays import TAP_DELAYS, timed_commit, timed_lock
 from reader.card import BLANK_SLOT
+from reader.chips.ntag21x import Ntag21xChip
+from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import Antenna, ChipLost, ChipObstacle, ChipProfile, ChipRefused, NoReaderDevice
-from reader.orders.intent import Basket, next_basket
+from reader.orders.intent import Basket, OpenIntent, next_basket
 from reader.orders.order_id import nonce_with_id
 from reader.payments.handler import Pay
 from reader.program.antenna_monitor import AntennaMonitor
@@ -36,7 +38,7 @@ from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
 from reader.tap.commands import BankCardResult, Barrier, Command, Display, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.machine import TapState
-from reader.tap.phases import Armed
+from reader.tap.phases import Armed, IntentPending
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapJournal, TapVenue
 from reader.tap.recovery import REFUND_CANCELLED
 from reader.tap.state import order_notice
@@ -103,8 +105,14 @@ class TapLoop:
         """Waits until the latest screen is visible. Background work stays paused until then."""
         self.on_read: Callable[[PresentedWristband], None] = lambda presented: None
         """Observer of each wristband that was read. It runs in the worker thread, before the result is displayed."""
+        self.on_expected: Callable[[events.Green], None] = lambda result: None
+        """Gets the result that a tap will have if its write and commit succeed. It runs in another thread."""
         self.around_late_credit: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
         """Encloses the commit of a torn credit that neither staff nor a wristband has prompted."""
+        self.keeps_field = True
+        """False to switch the field off after every empty poll, even while an order is armed."""
+        self.always_reads_back = False
+        """True to read a record back even if the chip has confirmed its write."""
         self.antenna_monitor = AntennaMonitor(radio, runtime)
         """Must be run alongside :meth:`run` for taps to resume after a loss of the NFC reader."""
         self._recovery: RegisterRecovery | None = None
@@ -113,6 +121,8 @@ class TapLoop:
         """The wristband to ignore while it stays on the reader. Cleared when there is new work for it."""
         self._misses = 0
         self._chip_lost = False
+        self._early_loss: events.WristbandLost | None = None
+        """Set if the wristband left while its intent was being stored. It is the response to the write."""
         self._refused_uid: bytes | None = None
         """The wristband that just refused a write. It is read once more, to find out whether it was charged."""
         self._is_after_refusal = False
@@ -259,7 +269,9 @@ class TapLoop:
 
         Returns the activated chip, the uid of an already handled wristband, or None if the field is empty.
         """
-        found = self._radio.poll()
+        # Only a poll in a fresh field shows that a wristband has left. An idle field stays off: it heats the board.
+        is_awaited = isinstance(self.machine.phase, Armed) and self._handled_uid is None and self._paid_uid is None
+        found = self._radio.poll(keep_field=self.keeps_field and is_awaited)
         if found is None:
             return None
         if found.uid == self._handled_uid:
@@ -322,6 +334,8 @@ class TapLoop:
                         assert isinstance(action, events.RequestCardPayment)
                         self.ask_card_terminal(action)
                     self._checkout.complete_action()
+                    if isinstance(action, events.Show) and isinstance(action.screen, events.Green):
+                        await self.until_painted()
                 else:
                     self._journal.publish()
                     await self._in_thread(partial(self._run_blocking_effects, chip))
@@ -340,43 +354,72 @@ class TapLoop:
 
     def _perform(self, action: CheckoutAction, chip: ChipProfile | None) -> ChipResponse | None:
         match action:
-            case JournalTransaction(on_durable=events.IntentDurable()):
+            case JournalTransaction(on_durable=events.IntentDurable(opened=opened)):
                 self.recorder.mark(Measure.SEAL)
-                self._journal.commit(action)
+                wait_until_prepared = self._runtime.start_beside(partial(self._prepare_result, opened))
+                try:
+                    self._store_intent(action, opened.intent.written, chip)
+                finally:
+                    wait_until_prepared()
                 self.recorder.mark(Measure.INTENT)
             case JournalTransaction(on_durable=events.CommitDurable()):
                 self._journal.commit(action)
                 self.recorder.mark(Measure.COMMIT)
             case JournalTransaction():
                 self._journal.commit(action)
-            case events.WriteSlot() | events.ReadBack():
+            case events.WriteSlot():
                 assert chip is not None, "a write must follow a read of the wristband"
-                return self._perform_on_chip(action, chip)
+                lost, self._early_loss = self._early_loss, None
+                return lost or self._on_air(partial(self._write, action, chip), Measure.WRITE)
+            case events.ReadBack(slot=slot):
+                assert chip is not None
+                return self._on_air(lambda: events.SlotRead(chip.read_slot(slot)), Measure.READ_BACK)
             case events.Show() | events.RequestCardPayment():
                 raise AssertionError("this action must run in the event loop")
         return None
 
-    def _perform_on_chip(self, effect: events.WriteSlot | events.ReadBack, chip: ChipProfile) -> ChipResponse:
+    def _prepare_result(self, opened: OpenIntent) -> None:
+        """Do what need not wait for the write. A browser needs all of the tap's remaining time to lay out a result."""
+        with self._venue.locked():
+            expected = self._checkout.expected_result(opened.intent)
+        if expected is not None:
+            self.on_expected(expected)
+        self._checkout.prepare_commit(opened)
+
+    def _store_intent(self, transaction: JournalTransaction, record: bytes, chip: ChipProfile | None) -> None:
+        """Store an intent. An NTAG21x meanwhile gets the pages that are not yet a valid record."""
+        phase = self.machine.phase
+        assert isinstance(phase, IntentPending)
+        if not (isinstance(chip, Ntag21xChip) and chip.can_begin_write(phase.draft.slot, record)):
+            self._journal.commit(transaction)
+            return
+        wait_until_durable = self._runtime.start_beside(partial(self._journal.commit, transaction))
+        try:
+            self._early_loss = self._on_air(partial(chip.begin_write, phase.draft.slot, record), Measure.WRITE)
+        finally:
+            with timed_commit():
+                wait_until_durable()
+
+    def _write(self, effect: events.WriteSlot, chip: ChipProfile) -> events.SlotWritten:
+        if effect.erases:
+            # Erasing costs milliseconds, but is needed only after a torn write.
+            chip.write_slot(effect.slot, BLANK_SLOT)
+        chip.write_slot(effect.slot, effect.data)
+        return events.SlotWritten(isinstance(chip, Ntag424Chip) and chip.confirms_writes and not self.always_reads_back)
+
+    def _on_air(self, exchange: Callable[[], _Result], stage: Measure) -> _Result | events.WristbandLost:
         began_us = self._now_us()
         try:
-            match effect:
-                case events.WriteSlot(slot=slot, data=data, erases=erases):
-                    if erases:
-                        # Erasing costs milliseconds, but is needed only after a torn write.
-                        chip.write_slot(slot, BLANK_SLOT)
-                    chip.write_slot(slot, data)
-                    self.recorder.mark(Measure.WRITE)
-                    return events.SlotWritten()
-                case events.ReadBack(slot=slot):
-                    read_back = chip.read_slot(slot)
-                    self.recorder.mark(Measure.READ_BACK)
-                    return events.SlotRead(read_back)
+            result = exchange()
         except ChipRefused:
             self._refused_uid, self._chip_lost = self._handled_uid, not self._is_after_refusal
             return events.WristbandLost()
         except (ChipLost, NoReaderDevice):  # The next poll reports a lost antenna.
             self._chip_lost = True
             return events.WristbandLost()
+        else:
+            self.recorder.mark(stage)
+            return result
         finally:
             self.recorder.add_radio_time(self._now_us() - began_us)
 

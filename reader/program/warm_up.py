@@ -179,7 +179,7 @@ class _DryRunRig:
     def show_foreign_tag(self, reason: str) -> None:
         raise AssertionError(f"an in-memory wristband was rejected: {reason}")
 
-    def poll(self) -> DetectedChip | None:
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         return None if self.chip is None else DetectedChip(self.chip.serial, self.chip, self.chip.presented_us)
 
     def activate(self, found: DetectedChip) -> ChipProfile:

@@ -37,8 +37,9 @@ function setSentence(element, text) {
 }
 
 // Draw the card. `lines` is the order being entered, `table` a mini statement, `part` the [paid, total] of a split
-// payment, `notes` are reminders for staff, and `actions` is from actions.js.
-export function showCard(face) {
+// payment, `notes` are reminders for staff, and `actions` is from actions.js. `root` contains the card.
+export function showCard(face, root = document) {
+  const query = (selector) => root.querySelector(selector), queryAll = (selector) => [...root.querySelectorAll(selector)];
   const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = {}, night = "", notes = [], lines, table = [], qr = "", part, number = "" } = face;
   const faces = query(".faces");
   faces.dataset.light = light;
@@ -75,7 +76,7 @@ export function showCard(face) {
   if (qr) query(".qr").innerHTML = qr; // Trusted SVG from mesh/web/qr.py.
   setText(query(".night"), night);
   setText(query(".note"), notes.join(" · "));
-  showActions(actions);
+  showActions(query(".card .actions"), actions);
   // Measuring forces a layout, so an order that is being entered skips it.
   faces.classList.remove("tight");
   if (!lines) faces.classList.toggle("tight", queryAll(".card .say").some(overflows));
@@ -83,10 +84,10 @@ export function showCard(face) {
 
 const overflows = (element) => element.scrollHeight > element.clientHeight + 1;
 
-function showActions({ buttons = [], tenders = [], caption = "", addition }) {
+function showActions(element, { buttons = [], tenders = [], caption = "", addition }) {
   const button = ({ label, act, isLit }) => createElement("button", { type: "button", textContent: label, className: isLit ? "lit" : "", act });
-  query(".card .actions").style.setProperty("--digits", tenders.reduce((sum, { label }) => sum + em(label), 0));
-  query(".card .actions").replaceChildren(
+  element.style.setProperty("--digits", tenders.reduce((sum, { label }) => sum + em(label), 0));
+  element.replaceChildren(
     ...(caption ? [createElement("p", { className: "unpaid", textContent: caption })] : []),
     ...(addition ? [Object.assign(button(addition), { className: "wide" })] : []),
     ...(tenders.length ? [createElement("div", { className: "tenders", role: "group", ariaLabel: TEXTS.ask.cash }, ...tenders.map(button))] : []),

@@ -22,7 +22,7 @@ from reader.orders.order_id import id_in_nonce
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
 from reader.screen.origin import CONSOLE
-from reader.screen.outcomes import Outcome, PaymentTracker, open_order_id
+from reader.screen.outcomes import Outcome, PaymentTracker, leaves_top_up, open_order_id
 from reader.tap.events import Amber, Balance, Green, Screen, TapNotice
 from reader.tap.machine import TapState
 from reader.tap.payment_flow import cash_due_minor
@@ -73,6 +73,8 @@ class LiveScreen:
         self.number = 0
         """The sequence number of the state that all screens share."""
         self.payments = PaymentTracker()
+        self.previewers: dict[Callable[[ScreenState], None], str] = {}
+        """The viewers that lay out a result in advance, and the names of their screens."""
         self._latest_number = 0
         self._replies: dict[str, tuple[int, _TransientPanel]] = {}
         """By screen, the number and panel of a reply that is newer than the shared state."""
@@ -104,6 +106,18 @@ class LiveScreen:
         self._following = cache(partial(self.follow_up, screen)) if isinstance(screen, Green) else None
         self._is_about_order = not isinstance(screen, Balance)
         self._paid_order = self.payments.observe(screen, self._machine())
+
+    def preview(self, expected: Green) -> None:
+        """Tell viewers what a tap in progress would show. This changes no state: the tap may still fail."""
+        currency = self._currency()
+        transient = panels.transient_panel(expected, currency)
+        assert transient is not None
+        panel, seconds = transient
+        for send, screen in self.previewers.items():
+            is_own = self.payments.operates(screen)
+            is_top_up = is_own and leaves_top_up(expected.intent)
+            checkout = CheckoutStatus(is_own, b"", b"", None, 0 if is_own else None, is_top_up)
+            send(ScreenState(self.number, panel, None, "", currency, seconds, None, checkout, NightStatus()))
 
     @property
     def machine(self) -> TapState:

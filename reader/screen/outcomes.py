@@ -50,7 +50,7 @@ def open_order_id(state: TapState) -> bytes:
             assert_never(state.phase)
 
 
-def _leaves_top_up(tap: Intent) -> bool:
+def leaves_top_up(tap: Intent) -> bool:
     """Return True for a top-up, and for a correction that leaves some of one."""
     is_corrected = tap.adjustment is not None and tap.adjustment.corrected_minor > 0
     return is_corrected or (tap.operation in TOP_UPS and tap.amount_minor > 0)
@@ -95,7 +95,7 @@ class PaymentTracker:
         else:
             order_id, is_sale = id_in_nonce(result.order.nonce), True
             change_minor = result.change_minor if result.order.total_minor > 0 else 0
-        is_top_up = isinstance(result, Green) and _leaves_top_up(result.intent)
+        is_top_up = isinstance(result, Green) and leaves_top_up(result.intent)
         self._top_up_screen = self.operator if is_top_up else None
         self._paid_ids.append(order_id)
         if self.operator == CONSOLE or len(self._change_minor) > _SCREENS_MAX:

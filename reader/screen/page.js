@@ -11,6 +11,7 @@ import { money, setDecimals, toMinor } from "./money.js";
 import { Order, Prices } from "./order.js";
 import { confirmTopUp } from "./order_prompts.js";
 import { Orders } from "./orders.js";
+import { Preview } from "./preview.js";
 import { QuantityKeys } from "./quantity.js";
 import { sellKeys } from "./sell.js";
 import { watchSound, play } from "./sound.js";
@@ -43,9 +44,11 @@ class App {
     this.signIns = 0; // How often the reader has accepted a PIN from this page.
     this.repeat = () => {}; // Sends the latest command again, after a supervisor's approval.
     this.look = { theme: "dark", stands: "across", ...load("look") };
+    this.preview = new Preview();
     this.wire = new Wire(screen.id, {
       onOpen: () => this.orders.askAgain(),
       onState: (state) => this.onState(state),
+      onPreview: (state) => this.preview.prepare(cardFace({ __proto__: this, state, change: state.change ?? this.change })),
       onMissed: () => this.orders.onMissed(),
       onOutcomes: (outcomes) => this.onOutcomes(outcomes),
       onDisconnect: (reason) => this.onDisconnect(reason),
@@ -123,7 +126,9 @@ class App {
     setDecimals(state.decimals);
     this.orders.onState(state);
     this.amendAtStall();
-    this.drawCard();
+    clearTimeout(this.cardTimer);
+    if (this.preview.reveal(cardFace(this), state.number)) this.cardTimer = setTimeout(() => this.drawCard(), DESK_DELAY_MS);
+    else this.drawCard();
     clearTimeout(this.deskTimer);
     if (state.light === "plain") this.drawDesk(isNew);
     else this.deskTimer = setTimeout(() => this.drawDesk(isNew), DESK_DELAY_MS);
@@ -378,6 +383,7 @@ class App {
   drawCard() {
     setUnit(this.state.unit || this.state.currency);
     showCard({ number: this.state.number, ...cardFace(this) });
+    this.preview.hide();
   }
 
   drawDesk(isNew) {

@@ -14,7 +14,9 @@ WebSocket messages::
                       {"missed": NUMBER}        a command was dropped because its state had been replaced
                       {"outcomes": {ID: ...}}   the answer to `ask`: "open", "paid", "unpaid" or "unresolved"
                       {"key": KEY}              a newly paired tablet's key (reader/screen/tablets.py)
+                      {"preview": STATE}        the expected result of a tap in progress; it must not be visible
     page -> reader    taken NUMBER              the state was received
+                      previews                  the page wants previews
                       painted NUMBER AGO NOW    it was painted AGO microseconds ago; NOW is the page's clock
                       do NUMBER COMMAND         a typed-style command, given while that state was displayed
                       new NUMBER ID COMMAND     the same for a new order, with the id that the page gives it
@@ -65,7 +67,8 @@ _RANDOM_ID: Final = re.compile(f"[0-9a-f]{{{2 * ORDER_ID_BYTES}}}")
 FAVOURITES: Final = 12
 SCRIPTS: Final = (
     *("actions", "card", "closing", "desk", "faces", "grid", "keyboard", "menus", "money", "order", "order_prompts"),
-    *("orders", "page", "quantity", "scanner", "sell", "sound", "status", "store", "texts", "wake_lock", "wire"),
+    *("orders", "page", "preview", "quantity", "scanner", "sell", "sound", "status", "store", "texts", "wake_lock"),
+    "wire",
 )
 FILES: Final = {
     "/": "page.html",
@@ -158,6 +161,10 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
         },
         ensure_ascii=False,
     )
+
+
+def encode_preview(state: ScreenState, translate: Callable[[str], str]) -> str:
+    return f'{{"preview": {encode_state(state, translate)}}}'
 
 
 def encode_catalogue(translator: Translator) -> bytes:
@@ -294,6 +301,10 @@ class StateReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class PreviewsWanted: ...
+
+
+@dataclass(frozen=True, slots=True)
 class StatePainted:
     """A paint report. Both times are on the page's clock, whose origin is arbitrary."""
 
@@ -315,11 +326,13 @@ class OutcomeQuery:
     order_ids: tuple[bytes, ...]
 
 
-def parse_page_message(text: str) -> StateReceived | StatePainted | PageCommand | OutcomeQuery:
+def parse_page_message(text: str) -> StateReceived | PreviewsWanted | StatePainted | PageCommand | OutcomeQuery:
     """Parse a WebSocket message, or raise :class:`PageProtocolError`."""
     match text.split(" "):
         case ["taken", number] if _is_number(number):
             return StateReceived(int(number))
+        case ["previews"]:
+            return PreviewsWanted()
         case ["painted", number, ago, sent] if _is_number(number) and _is_number(ago) and _is_number(sent):
             return StatePainted(int(number), int(ago), int(sent))
         case ["do", number, *command] if _is_number(number) and command:

@@ -12,6 +12,7 @@ from wsproto.events import CloseConnection, Event, Message, Ping, TextMessage
 from wsproto.frame_protocol import CloseReason
 
 from mesh import limits
+from reader.display.panel_parts import ScreenState
 from reader.screen import page_protocol
 from reader.screen.live import LiveScreen
 from reader.screen.touch_queue import TOUCHES_WAITING_MAX, TouchQueue
@@ -44,7 +45,10 @@ class Viewer:
             nursery.start_soon(self._show, live)
             nursery.start_soon(self._send_responses)
             nursery.start_soon(self._close_on_request, nursery.cancel_scope)
-            await self._listen(live, touches)
+            try:
+                await self._listen(live, touches)
+            finally:
+                live.previewers.pop(self._send_preview, None)
             nursery.cancel_scope.cancel()
 
     async def _show(self, live: LiveScreen) -> None:
@@ -63,6 +67,9 @@ class Viewer:
     def _queue_response(self, response: str) -> None:
         with suppress(trio.WouldBlock):  # The page has stopped reading, and asks again when it reconnects.
             self._respond.send_nowait(response)
+
+    def _send_preview(self, state: ScreenState) -> None:
+        self._queue_response(page_protocol.encode_preview(state, self._translate))
 
     async def _close_on_request(self, scope: trio.CancelScope) -> None:
         await self._close_requested.wait()
@@ -100,6 +107,8 @@ class Viewer:
             case page_protocol.StateReceived(number=number):
                 if number == self._awaited:
                     self._received.set()
+            case page_protocol.PreviewsWanted():
+                live.previewers[self._send_preview] = self._screen
             case page_protocol.StatePainted(number=number, ago_us=ago_us, sent_us=sent_us):
                 live.on_painted(
                     number, ago_us + self._transit.delay_us(sent_us, round(trio.current_time() * 1_000_000))

@@ -16,6 +16,7 @@ function storeKey(newKey) {
 let screenId = "";
 
 // Calls `onOpen()` for each connection, `onState(state)` for each state, `onMissed()` when a command came too late,
+// `onPreview(state)` with a tap's expected result,
 // `onOutcomes(outcomes)` in answer to ask(), and `onDisconnect(reason)` with "wrongKey", "elsewhere" or "noReader".
 export class Wire {
   constructor(screen, handlers) {
@@ -27,11 +28,15 @@ export class Wire {
   connect() {
     const socket = new WebSocket(`${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/live?${key}&screen=${screenId}`);
     this.socket = socket;
-    socket.onopen = () => this.onOpen();
+    socket.onopen = () => {
+      if (hasElementTiming) this.send("previews"); // Only Chromium is known to gain from them.
+      this.onOpen();
+    };
     socket.onmessage = ({ data }) => {
       const message = JSON.parse(data);
       if ("missed" in message) return this.onMissed();
       if ("outcomes" in message) return this.onOutcomes(message.outcomes);
+      if ("preview" in message) return this.onPreview(message.preview);
       if ("key" in message) return storeKey(message.key);
       this.number = message.number;
       this.onState(message);

@@ -84,9 +84,12 @@ def commit_transaction(
         entries += _sale_drafts(order, receipt)
     if not intent.is_partial_payment:
         entries[:0] = giveaway_drafts(giveaway_of(intent))
-    has_no_green_light = intent.is_partial_payment or card_refund_after(intent) is not None
-    rows = [(intent.tap_id, None if has_no_green_light else committed.encode())]
+    rows = [(intent.tap_id, committed.encode() if _has_green_light(intent) else None)]
     return JournalTransaction(tuple(entries), (*rows, *_order_row(saved, after)), events.CommitDurable())
+
+
+def _has_green_light(intent: Intent) -> bool:
+    return not intent.is_partial_payment and card_refund_after(intent) is None
 
 
 def abort_transaction(intent: Intent, saved: SavedOrder | None = None) -> JournalTransaction:
@@ -152,6 +155,7 @@ def _release_draft(approval: Approval) -> EntryDraft:
 CheckoutAction: TypeAlias = (
     JournalTransaction | events.WriteSlot | events.ReadBack | events.Show | events.RequestCardPayment
 )
+_CommitInputs: TypeAlias = tuple[OpenIntent, int, SavedOrder | None, CardRefund | None]
 ChipResponse: TypeAlias = events.SlotWritten | events.SlotRead | events.WristbandLost
 
 
@@ -180,6 +184,7 @@ class Checkout:
         self.on_step: Callable[[TapState, events.Event], None] = lambda before, event: None
         """Observer that is called after each transition, with the previous state and the event."""
         self._current_action: CheckoutAction | None = None
+        self._prepared_commit: tuple[_CommitInputs | None, JournalTransaction | None] = None, None
         self._card_refunds = set[int]()
         """The sequence numbers of the card terminal requests that were refunds."""
         self._seen_orders = set[bytes]()
@@ -360,8 +365,21 @@ class Checkout:
 
     def _commit(self, opened: OpenIntent, saved: SavedOrder | None) -> JournalTransaction:
         self._approvals.on_committed(opened.intent.tap_id)
-        self._number_receipt(opened.intent.order_after)
-        return commit_transaction(opened, self._receipt, saved, self._refund_put_back_by(opened.intent))
+        inputs, (prepared_from, prepared) = self._commit_inputs(opened, saved), self._prepared_commit
+        self._receipt = inputs[1]
+        return prepared if prepared is not None and prepared_from == inputs else commit_transaction(*inputs)
+
+    def _commit_inputs(self, opened: OpenIntent, saved: SavedOrder | None) -> _CommitInputs:
+        return opened, self._receipt_after(opened.intent.order_after), saved, self._refund_put_back_by(opened.intent)
+
+    def prepare_commit(self, opened: OpenIntent) -> None:
+        """Encode a tap's commit in advance. Signing has to wait, because it spends sequence numbers of the log."""
+        inputs = self._commit_inputs(opened, self.machine.partial)
+        self._prepared_commit = inputs, commit_transaction(*inputs)
+
+    def expected_result(self, intent: Intent) -> events.Green | None:
+        """Return the green light that a tap will end in if nothing fails, unless it has none."""
+        return events.Green(intent, self._usable_after(intent), 0.0, False) if _has_green_light(intent) else None
 
     def _between_taps(
         self, effect: events.PostCredit | events.UpdateIntent | events.LogSightings
@@ -380,14 +398,13 @@ class Checkout:
             return JournalTransaction((_card_refund_draft(effect.refund),), ((SAVED_ORDER_KEY, None),), None)
         if isinstance(effect, events.AbortOrder):
             return abort_order_transaction(effect.order, effect.torn_voids)
-        self._number_receipt(effect.order)
+        self._receipt = self._receipt_after(effect.order)
         if isinstance(effect, events.RefundInLedger):
             return ledger_refund_transaction(effect.order, effect.torn_voids, self._receipt)
         return sale_transaction(effect.order, self._receipt)
 
-    def _number_receipt(self, order: CheckoutOrder | None) -> None:
-        if order is not None and order.is_settled:
-            self._receipt = max(self._receipt, self.receipt_floor()) + 1
+    def _receipt_after(self, order: CheckoutOrder | None) -> int:
+        return max(self._receipt, self.receipt_floor()) + 1 if order is not None and order.is_settled else self._receipt
 
     def _check_drafts(self, effect: events.RequestOnlineCheck | events.ReleaseApproval) -> tuple[EntryDraft, ...]:
         approval = effect.approval

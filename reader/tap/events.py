@@ -49,7 +49,10 @@ class IntentDurable:
 
 @dataclass(frozen=True, slots=True)
 class SlotWritten:
-    """The chip acknowledged the write. Only reading back proves that it succeeded."""
+    """The chip acknowledged the write."""
+
+    is_confirmed: bool = False
+    """True if the write is atomic and its response is checked, so that it need not be read back."""
 
 
 @dataclass(frozen=True, slots=True)

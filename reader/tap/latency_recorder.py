@@ -6,7 +6,7 @@ actually painted the result.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
@@ -42,7 +42,12 @@ class _TapTiming:
         return self.marks[-1][1] - self.marks[0][1]
 
     def stages_us(self) -> dict[int, int]:
-        return {stage: at - before for (_, before), (stage, at) in pairwise(self.marks) if stage is not None}
+        """Return the stages in order. A write that begins before the intent is durable has two parts."""
+        stages = Counter[int]()
+        for (_, before), (stage, at) in pairwise(self.marks):
+            assert stage is not None
+            stages[stage] += at - before
+        return dict(sorted(stages.items()))
 
     def times(self) -> TapTimes:
         durations = self.stages_us()

@@ -2,12 +2,13 @@
 
 A tap is a write-ahead protocol between the reader's disk and the wristband::
 
-    read -> authorise -> INTENT (fsync) -> write the idle slot -> read back -> COMMIT (fsync) -> green
+    read -> authorise -> INTENT (fsync) -> write the idle slot -> confirm or read back -> COMMIT (fsync) -> green
 
 A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see also docs/spec/tap.md):
 
-1. Nothing is written to a wristband before its intent is durable, and nothing is green before its COMMIT is durable.
-2. COMMIT requires reading the written record, byte for byte, from the same wristband, at once or later.
+1. No valid record is written before its intent is durable, and nothing is green before its COMMIT is durable.
+2. COMMIT requires the chip's confirmation of an atomic write, or reading the written record, byte for byte, from the
+   same wristband, at once or later.
 3. A tap id is never reused for another basket. Retrying a torn tap writes the identical record. Another order on
    the same wristband first aborts the torn tap durably, then proceeds under its own tap id.
 4. An intent is dropped only after its green light was shown or its ABORT is durable. Open intents survive a restart:
@@ -166,12 +167,12 @@ def _on_action_done(state: TapState, event: events.Event, context: TapContext) -
             write = WriteSlot(draft.slot, intent.written, erases=is_torn)
             state = replace(state, phase=Writing(intent, draft.slot, began), open_intents=(*state.open_intents, opened))
             return state, (write,)
+        case Writing(intent=intent, began_us=began), events.SlotWritten(is_confirmed=True):
+            return _on_record_stored(state, intent, began, context)
         case Writing(intent=intent, slot=slot, began_us=began), events.SlotWritten():
             return replace(state, phase=phases.ReadingBack(intent, began)), (events.ReadBack(slot),)
         case phases.ReadingBack(intent=intent, began_us=began), events.SlotRead(data=data) if data == intent.written:
-            if intent in state.committed_intents:
-                return _show_paid(state, intent, None, context)
-            return _commit(state, intent, began, None, context)
+            return _on_record_stored(state, intent, began, context)
         case (
             (Writing(intent=intent) | phases.ReadingBack(intent=intent)),
             (events.WristbandLost() | events.SlotRead()),
@@ -186,6 +187,12 @@ def _on_action_done(state: TapState, event: events.Event, context: TapContext) -
             return _on_aborted(state, state.phase, context)
         case _:
             raise UnexpectedTapEvent(f"{type(event).__name__} cannot happen in phase {type(state.phase).__name__}")
+
+
+def _on_record_stored(state: TapState, intent: Intent, began_us: int, context: TapContext) -> Transition:
+    if intent in state.committed_intents:
+        return _show_paid(state, intent, None, context)
+    return _commit(state, intent, began_us, None, context)
 
 
 def _on_torn(state: TapState, intent: Intent, context: TapContext) -> Transition:

@@ -38,7 +38,7 @@ class Armed:
 
 @dataclass(frozen=True, slots=True)
 class IntentPending:
-    """The intent is being stored. The wristband is still unchanged."""
+    """The intent is being stored. The wristband's current record is still unchanged."""
 
     draft: IntentDraft
     is_torn: bool
@@ -171,7 +171,10 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         **_stays(Armed, *_CARD_RESULTS),
     },
     IntentPending: {events.IntentDurable: frozenset({Writing})},
-    Writing: {events.SlotWritten: frozenset({ReadingBack}), events.WristbandLost: frozenset({Unfinished, Idle})},
+    Writing: {
+        events.SlotWritten: frozenset({ReadingBack, Committing, Acknowledging}),
+        events.WristbandLost: frozenset({Unfinished, Idle}),
+    },
     ReadingBack: {
         events.SlotRead: frozenset({Committing, Unfinished, Acknowledging, Idle}),
         events.WristbandLost: frozenset({Unfinished, Idle}),

@@ -27,7 +27,7 @@ from reader.chips.timing import Chip
 from reader.orders.intent import OpenIntent
 from reader.program.app import COMMANDS_WAITING_MAX, identity_of
 from reader.program.disk_check import monitor_disk
-from reader.program.journal import open_journal
+from reader.program.journal import DeviceJournal, open_journal
 from reader.program.tap_loop import TapLoop
 from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Screen
@@ -55,6 +55,7 @@ class Life:
     commands: trio.MemorySendChannel[Command]
     left_open: Sequence[OpenIntent]
     """Unresolved intents from earlier lives."""
+    journal: DeviceJournal
 
     async def types(self, command: Command) -> None:
         since = len(self.counter.screens)
@@ -136,7 +137,7 @@ class Bar:
                     async with trio.open_nursery() as nursery:
                         nursery.start_soon(monitor_disk, journal.storage, device, counter.show_foreign_tag)
                         nursery.start_soon(terminal.run, receive)
-                        await person(Life(device, terminal, counter, send, left_open))
+                        await person(Life(device, terminal, counter, send, left_open, journal))
                         nursery.cancel_scope.cancel()
                 finally:
                     self.screens += counter.screens

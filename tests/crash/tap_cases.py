@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final, Self
 
@@ -30,12 +30,14 @@ from tests.crash.bar_lives import AWAY_S, CARD_ID_KEY, CARD_MAC_KEY, EVENT, STAR
 from tests.simulators.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
 from tests.simulators.shell.invariants import read_all_logs
 from tests.support.factory import NO_DOCUMENT, LogWriter
+from tests.support.hardware import chips
 
 SALE_MINOR: Final = 650
 OTHER_MINOR: Final = 300
 ELSEWHERE_MINOR: Final = 200
 LAST_MINOR: Final = 100
 EUR: Final = Currency("EUR", 2)
+KEYS: Final = replace(chips.KEYS, event=EVENT)
 
 
 class CrashState(Enum):
@@ -106,6 +108,8 @@ class Case:
     ending: FollowUp
     again_at: int | None = None
     """The disk operation of a second power cut, during the retry after the restart."""
+    command: int | None = None
+    """If set, the wristband leaves after this command instead, and the power fails then if `at` is None."""
 
 
 class Tap:
@@ -121,6 +125,7 @@ class Tap:
         self.found = CrashState.NOTHING
         self.operations = 0
         """The number of disk operations of an uninterrupted order."""
+        self.commands = 0
         bar.screens.clear()
         self._insert(evening.disk)
 
@@ -162,15 +167,26 @@ class Tap:
         self._tap_id = life.terminal.machine.tap_id
         disk, before = self._bar.disk, self._bar.disk.operations
         at, torn_after = self._case.at, self._case.torn_after
+
+        def after_command() -> None:
+            self.commands += 1
+            if self.commands == self._case.command:
+                life.counter.remove_wristband()
+                if at is None:
+                    self._bar.machine.cut_power()
+
+        life.counter.after_command, is_torn = after_command, self._case.command is None
         if at is None:
-            await life.holds(self._band, TearPoint.WRITING_WITHOUT_POWER, after_bytes=torn_after)
+            await life.holds(self._band, TearPoint.WRITING_WITHOUT_POWER if is_torn else None, after_bytes=torn_after)
             return
         if isinstance(self._case.trouble, Error):
             disk.failure = Failure(before + at, self._case.trouble, lasts=True)
         else:
             disk.cut_power_in(at)
-        await life.holds(self._band, TearPoint.WRITING, after_bytes=torn_after)
-        await life.holds(self._band)
+        if not isinstance(
+            await life.holds(self._band, TearPoint.WRITING if is_torn else None, after_bytes=torn_after), Green
+        ):
+            await life.holds(self._band)
         self.operations = disk.operations - before
 
     async def _held_again(self, life: Life) -> None:
@@ -230,7 +246,8 @@ class Tap:
         assert found is not None
         chip = elsewhere.activate(found)
         identity = chip.select()
-        chip.enter(WristbandContext(card_id(CARD_ID_KEY, identity.uid, identity.serial), EVENT, CARD_MAC_KEY))
+        card = card_id(CARD_ID_KEY, identity.uid, identity.serial)
+        chip.enter(WristbandContext(card, EVENT, CARD_MAC_KEY, KEYS))
         writers = [self._bar.enrolled.public_key, self._bar.other_bar.public_key]
         view = read_card(chip.read_slots(), lambda wanted: [k for k in writers if key_id(k) == wanted], CARD_MAC_KEY)
         assert isinstance(view, ValidWristband), "the wristband can be read whatever a tear left on it"

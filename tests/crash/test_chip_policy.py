@@ -24,11 +24,10 @@ from reader.tap.events import Balance, CardResultUnknown, Green, Red, TapNotice
 from reader.tap.venue_views import VenueViews
 from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.provisioning import personalise_wristband
-from tests.crash.bar_lives import EVENT, START_MINOR, Bar, prepare_venue
+from tests.crash.bar_lives import START_MINOR, Bar, prepare_venue
+from tests.crash.tap_cases import KEYS
 from tests.simulators.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
-from tests.support.hardware import chips
 
-KEYS = replace(chips.KEYS, event=EVENT)
 READER_KEYS = replace(KEYS, masters={1: KEYS.masters[1]})
 
 
@@ -113,7 +112,7 @@ def test_first_top_up_torn_after_any_command_is_credited_once(till, monkeypatch)
         return response
 
     async def script(life):
-        for commands in range(1, 26):
+        for commands in range(1, 24):
             band, left[0] = blank(bytes([commands]) * 8), commands
             assert await tap(life, band, Operation.TOP_UP, 700) != 700
             assert isinstance(await life.holds(band), Green)

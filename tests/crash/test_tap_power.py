@@ -7,6 +7,7 @@ No acknowledged tap is lost or charged twice, the log stays intact, and each ope
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from itertools import product
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -15,8 +16,9 @@ import pytest
 
 from mesh.testing.disk import Disk, DiskVfs, Error, Fate
 from reader.chips.timing import Chip
+from reader.tap.venue_views import VenueViews
 from tests.crash.bar_lives import Bar, InitialState, nothing, prepare_venue
-from tests.crash.tap_cases import Case, CrashState, FollowUp, Tap
+from tests.crash.tap_cases import KEYS, Case, CrashState, FollowUp, Tap
 from tests.support.tiers import first_is_quick
 
 SMALL: Final = Chip.NTAG215
@@ -31,6 +33,8 @@ EDGES: Final = [
 EVERY_BYTE: Final = [(chip, count) for chip, size in {**CHIPS, Chip.ISO_DEP: 106}.items() for count in range(size + 1)]
 FATES: Final = tuple(Fate)
 ENDINGS: Final = tuple(FollowUp)
+NEVER: Final = 1_000
+"""A command or a disk operation that no tap reaches."""
 
 Doors: TypeAlias = Callable[[Chip], tuple[Bar, InitialState]]
 
@@ -48,7 +52,7 @@ def doors(vfs: DiskVfs, tmp_path: Path) -> Doors:
 
 def operations(bar: Bar, evening: InitialState) -> int:
     """Count the disk operations of a torn and retried tap."""
-    return Tap(bar, evening, Case(10, 1_000, Fate.DROPPED, FollowUp.NEVER_BACK)).play().operations
+    return Tap(bar, evening, Case(10, NEVER, Fate.DROPPED, FollowUp.NEVER_BACK)).play().operations
 
 
 def played(bar: Bar, evening: InitialState, cases: Iterator[Case]) -> set[CrashState]:
@@ -109,6 +113,37 @@ def test_disk_that_fails_at_any_operation_of_a_tap_and_after_a_restart_loses_not
     bar, evening = doors(Chip.ISO_DEP)
     cases = (Case(60, at, error, ENDINGS[at % len(ENDINGS)]) for at in range(1, operations(bar, evening) + 1))
     assert played(bar, evening, cases) >= {CrashState.WRITTEN, CrashState.COMMITTED}
+
+
+def interruptions(bar, evening, endings):
+    """Yield a power cut and a removal after each command of a sale, and a power cut at each disk operation."""
+    whole = Tap(bar, evening, Case(0, NEVER, Fate.DROPPED, FollowUp.NEVER_BACK, command=NEVER)).play()
+    points = [
+        *product(range(1, whole.commands + 1), (None, NEVER)),
+        *product([NEVER], range(1, whole.operations + 2)),
+    ]
+    for number, (command, at) in enumerate(points):
+        for ending in endings(number):
+            yield Case(0, at, FATES[number % len(FATES)], ending, command=command)
+
+
+@pytest.mark.proves("S1.17", "B5")
+@pytest.mark.parametrize(
+    "every_ending", [pytest.param(False, marks=pytest.mark.full), pytest.param(True, marks=pytest.mark.soak)]
+)
+@pytest.mark.parametrize("kind", ["slow sync", "fast sync", "unkeyed", "keyed"])
+def test_power_cut_or_removal_after_any_command_ends_as_the_table_says(doors, monkeypatch, kind, every_ending):
+    """An NTAG213's first pages are written before or after its intent is durable. The others are NTAG 424 DNA."""
+    if kind == "keyed":
+        terms = VenueViews.terms
+        monkeypatch.setattr(VenueViews, "terms", lambda views: terms(views) and replace(terms(views), chip_keys=KEYS))
+    bar, evening = doors(Chip.NTAG213 if kind.endswith("sync") else Chip.NTAG424)
+    assert evening.band.image.is_keyed == (kind == "keyed")
+    bar.machine.beside_finishes_last = kind == "slow sync"
+    cases = interruptions(
+        bar, evening, lambda number: ENDINGS if every_ending else [ENDINGS[number // 2 % len(ENDINGS)]]
+    )
+    assert played(bar, evening, cases) == set(CrashState)
 
 
 # -- Exhaustive sweeps ----------------------------------------------------------------------------------------------

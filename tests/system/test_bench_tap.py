@@ -36,7 +36,7 @@ def test_taps_that_overlap_a_checkpoint_are_reported_separately():
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("options", "chip", "traffic"),
-    [(["--baud", "115200"], Chip.NTAG213, (12, 472)), (["--keyed", "--disk", "flash"], Chip.NTAG424, (10, 882))],
+    [(["--baud", "115200"], Chip.NTAG213, (12, 472)), (["--keyed", "--disk", "flash"], Chip.NTAG424, (9, 731))],
 )
 def test_whole_tap_passes_through_the_serial_line_and_the_screen(require_program, options, chip, traffic):
     require_program("chromium")
@@ -50,6 +50,8 @@ def test_whole_tap_passes_through_the_serial_line_and_the_screen(require_program
     assert stages["serial_line"] == pytest.approx(traffic[1] * 10_000 / result["baud"], abs=0.01)
     # The software's share is the remainder, so it would be negative if the modelled time had not elapsed.
     assert stages["software_and_disk"] > 0
+    assert (result["reader_stages"]["read_back"]["p50"] > 0) == (chip is Chip.NTAG213)
+    assert result["top_up_ms"].keys() == result["first_top_up_ms"].keys() == result["total_ms"].keys()
 
 
 @pytest.mark.parametrize(

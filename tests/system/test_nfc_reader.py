@@ -60,7 +60,7 @@ def test_stopped_reader_has_recorded_its_tap_latency(bar: Reader, band: Path) ->
     assert [key.removesuffix("_ms") for key in report["venue"]][: len(STAGES) + 1] == [*STAGES, "painted"]
     assert 0 < report["venue"]["own_ms"]["p50"] < report["venue"]["total_ms"]["p50"]
     for_people = run(LATENCY, bar.directory).stdout
-    assert summary["name"] in for_people and "whole tap" in for_people
+    assert summary["name"] in for_people and "approved taps" in for_people
     assert ("Causes of slow taps" in for_people) is bool(report["tail"])
     alone = run(LATENCY, bar.directory, "--reader", summary["name"])
     assert alone.stdout.startswith(summary["name"]) and "read back" in alone.stdout

@@ -29,7 +29,7 @@ from tests.support.hardware.wristbands import until_gone
 from tests.support.network.http_clients import Socket
 from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STOCK, WRISTBAND
-from tests.support.processes.deployment import create_office, enrol, publish_list
+from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import Line, Program, free_udp_port, run, unwrap
 
@@ -421,3 +421,49 @@ def test_terminal_view_shows_the_same_states_and_restores_the_screen(device: Pat
 def test_view_without_a_terminal_says_what_it_needs(device: Path) -> None:
     refused = run(READER, "run", "--dir", device, "--device", "udp:127.0.0.1:1", "--view", *NETWORK_OPTIONS)
     assert refused.returncode == 2 and "--view requires a terminal" in refused.stderr
+
+
+HOLD_TIMERS = """(() => {
+  const original = setTimeout;
+  window.held = [];
+  window.setTimeout = (work, ms) => (ms === 50 ? -held.push(work) : original(work, ms));
+})()"""
+"""Keeps the page from drawing the card and the desk after it has revealed a preview."""
+
+
+def picture_of_card(page):
+    box = page.run("document.querySelector('.card').getBoundingClientRect().toJSON()")
+    clip = {"x": 2, "y": 2, "width": box["width"] - 4, "height": box["height"] - 4, "scale": 1}
+    return page.call("Page.captureScreenshot", format="png", clip=clip)["data"]
+
+
+@pytest.mark.full
+def test_result_that_was_laid_out_in_advance_is_invisible_until_it_is_real(tmp_path, stack, browser):
+    office = create_office(tmp_path / "event")
+    publish_list(office, CATALOGUE, PRICES)
+    bar = Reader(enrol(office, "Bar A", "reader", "till"), stack)
+    bar.start("--screen", "0").first("screen")
+    page = browser.open((bar.directory / "screen.html").as_uri(), 800, 480)
+    staff = Fingers(page)
+    bar.tap("topup 20")
+    staff.touch("Drink 1", "Pay")
+    staff.sees("plain", "TO PAY")
+    bar.present("band", "--tear-after", "0")
+    page.until("document.querySelector('.faces').dataset.light === 'amber'")
+    torn = picture_of_card(page)
+    page.run("document.querySelector('.preview').style.display = 'none'")
+    assert picture_of_card(page) == torn and "PAID" not in page.run("document.body.innerText")
+
+    page.run("document.querySelector('.preview').style.display = ''")
+    bar.present("band")
+    staff.sees("green", "PAID")
+    bar.remove_wristband()
+    staff.touch("Drink 2", "Pay")
+    staff.sees("plain", "TO PAY")
+    page.run(HOLD_TIMERS)
+    bar.present("band")
+    page.until("!!document.querySelector('.preview.revealed')")
+    revealed = picture_of_card(page)
+    page.run("held.forEach((work) => work())")
+    staff.sees("green", "PAID")
+    assert picture_of_card(page) == revealed != torn and not page.run("!!document.querySelector('.preview.revealed')")

@@ -22,7 +22,7 @@ from tests.support.processes.programs import Program, run
 __all__ = ["bar", "venue"]  # Fixtures.
 
 pytestmark = pytest.mark.full
-UPDATE_BINARY = b"\x00\xd6"
+WRITE_DATA = b"\x90\x8d"
 
 
 def test_reader_takes_cash_without_its_pn532_and_finishes_an_interrupted_tap(bar, stack, tmp_path):
@@ -61,7 +61,7 @@ def test_reader_takes_cash_without_its_pn532_and_finishes_an_interrupted_tap(bar
     chip = band.on_antenna()
 
     def unplug_during_write(frame):
-        if frame[1:3] == UPDATE_BINARY:
+        if frame[1:3] == WRITE_DATA:
             pty.unplug()
         return chip.answer(frame)
 

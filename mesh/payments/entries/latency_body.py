@@ -36,7 +36,7 @@ RELATIVE_ACCURACY: Final = 0.02
 class Measure(IntEnum):
     """A timed part of a tap. The numbers are stored and must not change; unknown ones are kept but not displayed."""
 
-    # Consecutive stages, which add up to the whole tap.
+    # Consecutive stages, which add up to the total.
     SENSE = 0
     """From the start of the successful poll to the wristband's response."""
     READ = 1
@@ -175,7 +175,7 @@ def decode_latency(body: bytes) -> LatencyBody:
 
 
 def decode_total_bins(body: bytes) -> dict[int, int]:
-    """Return the histogram of whole taps, or an empty one if it is missing or malformed. Nothing else is validated."""
+    """Return the histogram of approved taps, empty if it is missing or malformed. Nothing else is validated."""
     with suppress(PeerError):
         match decode_unchecked(body):
             case [version, list(measures), _] if version == LATENCY_VERSION:

@@ -11,6 +11,7 @@ import random
 import shutil
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -50,6 +51,13 @@ async def _in_thread(work: Callable[[], _Result], *, limiter: trio.CapacityLimit
     # `run_sync` is documented to accept any object with these two methods, although its annotation is narrower.
     eager = cast(trio.CapacityLimiter, _EagerLimiter(limiter or trio.to_thread.current_default_thread_limiter()))
     return await trio.to_thread.run_sync(work, limiter=eager)
+
+
+_HELPERS: Final = ThreadPoolExecutor(thread_name_prefix="beside")
+
+
+def _start_beside(work: Callable[[], None]) -> Callable[[], None]:
+    return _HELPERS.submit(work).result
 
 
 def first_error(error: BaseException) -> BaseException:
@@ -107,6 +115,8 @@ class Runtime:
     """The disk space available in a directory. May block."""
     checkpoint_entries: int = 2_000
     """The number of new entries that prompts a checkpoint. A restart folds about this many at most."""
+    start_beside: Callable[[Callable[[], None]], Callable[[], None]] = _start_beside
+    """Starts work beside the calling worker thread. It returns a function that waits for it, and raises its error."""
 
 
 SYSTEM_RUNTIME: Final = Runtime()

@@ -51,6 +51,7 @@ class TearPoint(Enum):
     READING = auto()
     WRITING = auto()
     READING_BACK = auto()
+    """A chip that is not read back loses the response to its write instead."""
     WRITING_WITHOUT_POWER = auto()
     """The reader loses power during the write instead."""
 
@@ -82,6 +83,8 @@ class CheckoutHardware:
         self._band: EmulatedWristband | None = None
         self._tear_point: TearPoint | None = None
         self._bytes_left: int | None = None
+        self.after_command: Callable[[], None] = lambda: None
+        """Called when the chip has executed a command. It may remove the wristband, which loses the response."""
         self._changed = ChangeSignal()
 
     # -- Guest actions ---------------------------------------------------------------------------------------------
@@ -134,7 +137,7 @@ class CheckoutHardware:
 
     # -- Antenna ---------------------------------------------------------------------------------------------------
 
-    def poll(self) -> DetectedChip | None:
+    def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         started_us = self._machine.surroundings.monotonic_us()
         if self._band is None:
             self._machine.spend_time(EMPTY_POLL_S)
@@ -175,8 +178,13 @@ class CheckoutHardware:
             if tears:
                 self._tear(count)
             band.image = band.image.remembering(earlier)
+            if self._tear_point is TearPoint.READING_BACK and band.image.chip is Chip.NTAG424:
+                self._tear(size)
         else:
             band.image = response.applied(band.image)
+        self.after_command()
+        if self._band is not band:
+            raise ChipLost("the wristband was pulled away")
         return response.data
 
     def _should_tear(self, chip: Chip, command: bytes, size: int) -> bool:

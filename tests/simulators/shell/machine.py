@@ -79,18 +79,22 @@ class SimMachine:
         self.power_cuts = 0
         self.sync_s = SYNC_S
         """The current minimum and maximum duration of a sync."""
+        self.beside_finishes_last = 0.5
+        """The probability that an intent's sync ends after the pages that are written meanwhile."""
         self.free_bytes = FREE_BYTES
         """The free space reported to the program. It is not enforced."""
         self.on_power_cut: Callable[[], None] = lambda: None
         """The callback that cancels the running program."""
         self._trace = trace
         self._thread_rng = random.Random(f"{seed}/{self.name}/threads")
+        self._beside_rng = random.Random(f"{seed}/{self.name}/beside")
         self._bytes_rng = random.Random(f"{seed}/{self.name}/bytes")
         self._power_rng = random.Random(f"{seed}/{self.name}/power")
         self._clock_offset_ms = self._power_rng.randint(-CLOCK_OFFSET_MS_MAX, CLOCK_OFFSET_MS_MAX)
         self._elapsed_s = 0.0
         self.surroundings = Runtime(
             in_thread=self._in_thread,
+            start_beside=self._start_beside,
             cores=CORES,
             random_bytes=self._bytes_rng.randbytes,
             jitter=self._bytes_rng.uniform,
@@ -161,6 +165,13 @@ class SimMachine:
     def spend_time(self, seconds: float) -> None:
         """Add to the virtual duration of the current thread job."""
         self._elapsed_s += seconds
+
+    def _start_beside(self, work: Callable[[], None]) -> Callable[[], None]:
+        """Run the work wholly before the caller's own, or wholly after it."""
+        if self._beside_rng.random() < self.beside_finishes_last:
+            return work
+        work()
+        return lambda: None
 
     async def _in_thread(
         self,

@@ -81,4 +81,4 @@ class Band:
         if view.is_torn:
             chip.write_slot(view.idle, bytes(len(signed)))
         chip.write_slot(view.idle, signed)
-        assert chip.read_slot(view.idle) == signed
+        assert getattr(chip, "confirms_writes", False) or chip.read_slot(view.idle) == signed

@@ -273,9 +273,10 @@ class Counter:
         away_after_write: bool = False,
         misread: bool = False,
         killed_before: type[events.Effect] | None = None,
+        confirms: bool = False,
     ) -> list[events.Screen]:
         """Present a wristband, with what may go wrong; a kill leaves the counter to be restarted."""
-        trouble = _Trouble(chip, torn_after, away_after_write, misread, killed_before)
+        trouble = _Trouble(chip, torn_after, away_after_write, misread, killed_before, confirms)
         return self.happens(self.card_read(chip), trouble)
 
     # -- The events themselves, for tests that put them in any order -----------------------------------------------
@@ -325,7 +326,7 @@ class Counter:
             case events.WriteSlot(slot=slot, data=data, erases=erases):
                 assert trouble is not None and any(data == one.intent.written for one in self.stored.values())
                 trouble.chip.write(slot, data, trouble.torn_after, erases=erases)
-                return events.SlotWritten() if trouble.torn_after is None else events.WristbandLost()
+                return events.SlotWritten(trouble.confirms) if trouble.torn_after is None else events.WristbandLost()
             case events.ReadBack(slot=slot):
                 assert trouble is not None
                 if trouble.away_after_write:
@@ -426,6 +427,7 @@ class _Trouble:
     away_after_write: bool = False
     misread: bool = False
     killed_before: type[events.Effect] | None = None
+    confirms: bool = False
 
 
 def notices(screens: list[events.Screen]) -> list[events.TapNotice]:

@@ -18,12 +18,13 @@ from mesh.payments.entries.wristband_record import NO_PARENT, WristbandRecord
 from mesh.payments.formats.wristband_id import card_id
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
+from reader.chips.line import POLLS_PER_FIELD
 from reader.chips.link import ChipLink, open_driver
 from reader.chips.ntag424 import key_version
 from reader.chips.ntag424_layout import Native
 from reader.chips.profile import ChipLost, DetectedChip, NoReaderDevice
 from reader.chips.timing import LAYOUTS, Chip
-from reader.hardware_test import procedure, sample
+from reader.hardware_test import procedure, sample, till
 from reader.hardware_test.event import EVENT, KEYS, MAC_KEY, TERMS
 from reader.wristbands.provisioning import personalise_wristband, read_wristband
 
@@ -38,13 +39,15 @@ class Bench:
     def __init__(self, chip, image=None):
         self.image = image or blank_image(b"serial 1", chip)
         self.states, self.absent_polls, self.is_unplugged = [self.image], 0, False
+        self.kept_fields = []
         self.intercept = lambda command, respond: respond(command)
 
-    def poll(self):
+    def poll(self, *, keep_field=False):
         if self.is_unplugged:
             raise NoReaderDevice("the NFC reader was unplugged")
         if self.absent_polls:
             self.absent_polls -= 1
+            self.kept_fields.append(keep_field)
             return None
         return DetectedChip(self.image.uid, None, time.monotonic_ns() // 1000)
 
@@ -145,7 +148,7 @@ def test_wristband_of_an_event_is_refused_and_not_written(run, kind):
 
 
 def drops_writes(bench):
-    return lambda command, respond: b"\x90\x00" if command[1] == 0xD6 else respond(command)
+    return lambda command, respond: b"\x91\x00" if command[1] == Native.WRITE_DATA else respond(command)
 
 
 def ignores_access_rights(bench):
@@ -158,7 +161,7 @@ def ignores_access_rights(bench):
 def forgets_when_powered_off(bench):
     def intercept(command, respond):
         response = respond(command)
-        if command[1] == 0xB0 and len(bench.states) == 4:
+        if command[1] == Native.READ_DATA and len(bench.states) == 4:
             bench.image = bench.states[2]
             bench.states.append(bench.image)
         return response
@@ -187,7 +190,7 @@ def test_interrupted_test_is_incomplete_and_leaves_no_keys_behind(run, interrupt
     plain = bench.intercept
 
     def intercept(command, respond):
-        if command[1] == Native.WRITE_DATA:
+        if command[1] == Native.WRITE_DATA and bench.image.is_keyed:
             bench.intercept = plain
             if interruption == "unplugged":
                 bench.is_unplugged = True
@@ -225,3 +228,19 @@ def test_operator_is_asked_to_pull_the_wristband_away_and_put_it_back(run, monke
     bench.intercept = intercept
     code, output, _ = run(bench, "--pulls", "1")
     assert code == 0 and "Put it back" in output and "during a write" in output and "EUR 42.03" in output
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("absent_polls", [4, POLLS_PER_FIELD])
+def test_pulls_try_both_kinds_of_polling_and_note_a_wristband_that_needs_a_field_reset(run, monkeypatch, absent_polls):
+    bench = Bench(Chip.NTAG213)
+
+    def operator(output, text):
+        bench.absent_polls += absent_polls * text.startswith("Pull")
+
+    monkeypatch.setattr(procedure, "_instruct", operator)
+    monkeypatch.setattr(till, "POLL_S", 0)
+    code, output, _ = run(bench, "--pulls", "2")
+    assert code == 0 and bench.kept_fields == absent_polls * [True] + absent_polls * [False]
+    assert "field kept on" in output and "field off between polls" in output
+    assert output.count("keep_field = false") == (absent_polls == POLLS_PER_FIELD)

@@ -89,7 +89,7 @@ class _LogDurations:
 
 
 class TapDurationsView:
-    """A running histogram of whole taps for each log. A log counts only while its newest LATENCY entry is trusted."""
+    """A running histogram of approved taps per log. A log counts only while its newest LATENCY entry is trusted."""
 
     def __init__(self, trust: TrustView, tables: Tables) -> None:
         self._trust = trust

@@ -294,7 +294,7 @@ class ZoneBacklog:
 
 @dataclass(frozen=True, slots=True)
 class TapLatency:
-    """The duration of whole taps at all readers."""
+    """The duration of approved taps at all readers."""
 
     taps: int
     p50_ms: float

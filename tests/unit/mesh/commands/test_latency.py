@@ -32,7 +32,7 @@ def test_unfinished_taps_are_counted_and_whole_taps_mean_finished_ones():
     latency = report("Bar A", "Bar B")
     lines = report_lines(latency)
     assert row(lines, "unfinished taps")[0] == "2"
-    assert row(lines, "whole tap")[0] == "4"
+    assert row(lines, "approved taps")[0] == "4"
     assert row(lines, "read")[0] == "6"
     fields = latency.fields()
     assert (fields["taps"], fields["refused"], fields["unfinished"]) == (4, 0, 2)
@@ -44,7 +44,7 @@ def test_one_reader_is_shown_by_stage():
     reader = latency.find_reader("bar a")
     lines = reader_lines(reader)
     assert lines[0] == f"Bar A, {reader.device.fingerprint}"
-    assert (row(lines, "whole tap")[0], row(lines, "read")[0], row(lines, "unfinished taps")[0]) == ("2", "3", "1")
+    assert (row(lines, "approved taps")[0], row(lines, "read")[0], row(lines, "unfinished taps")[0]) == ("2", "3", "1")
     assert latency.find_reader(reader.device.fingerprint[:9]) is reader
     assert latency.find_reader(reader.device.fingerprint.replace(" ", "").upper()) is reader
 

@@ -70,7 +70,7 @@ def shapes(commands):
 
 
 def test_taps_send_exactly_the_commands_of_the_timing_model(band):
-    for options, action, length in (({"is_first": True}, None, 24), ({}, sell, 7), ({"rotates": True}, sell, 10)):
+    for options, action, length in (({"is_first": True}, None, 22), ({}, sell, 6), ({"rotates": True}, sell, 9)):
         band.keys = replace(KEYS, generation=2) if "rotates" in options else KEYS
         if action:
             action(band)
@@ -93,7 +93,7 @@ def test_every_chip_and_every_key_number_has_its_own_key(band):
 @pytest.mark.proves("C10")
 def test_first_top_up_recovers_from_a_tear_at_any_command(band):
     torn_bands = list(tears(BLANK, top_up))
-    assert len(torn_bands) == 2 * 24
+    assert len(torn_bands) == 2 * 22
     for torn in torn_bands:
         if torn.balance() == 0:
             top_up(torn)
@@ -113,7 +113,7 @@ def test_first_top_up_recovers_from_any_two_tears(band):
 @pytest.mark.parametrize("active", [2, 4])
 def test_rotation_recovers_from_a_tear_at_any_command(band, active):
     torn_bands = list(tears(band.image, sell, reader_keys(*range(1, active + 1), active=active)))
-    assert len(torn_bands) == 2 * 10
+    assert len(torn_bands) == 2 * 9
     for torn in torn_bands:
         before = torn.balance()
         sell(torn)

@@ -228,3 +228,25 @@ def test_reset_restores_the_factory_memory(band):
     assert not chip.is_factory_fresh()
     chip.reset()
     assert band.image == factory and band.read()[0].is_factory_fresh()
+
+
+def test_record_whose_last_page_is_already_on_the_chip_is_not_begun_early():
+    """Its first five pages would make it valid."""
+    band = Band(blank_image(b"serial 1", Chip.NTAG213))
+    for amount in (2000, 1):
+        band.tap(Operation.TOP_UP, amount)
+    chip, view = band.read()
+    older = chip.read_slot(view.idle)
+    assert chip.can_begin_write(view.idle, view.sealed)
+    assert not chip.can_begin_write(view.idle, view.sealed[:-PAGE_BYTES] + older[-PAGE_BYTES:])
+
+
+def test_one_lost_response_does_not_make_a_chip_a_counterfeit():
+    active, losses = ActiveChip(blank_image(b"serial 1", Chip.NTAG213)), [ChipLost("no response")]
+
+    def transceive(command):
+        if losses:
+            raise losses.pop()
+        return active.transceive(command)
+
+    assert Ntag21xChip(active.image.uid, transceive, lambda: True).select().uid == active.image.uid

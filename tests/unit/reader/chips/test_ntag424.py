@@ -10,7 +10,7 @@ from reader.chips.emulator import ActiveChip, BlockLink, activate_chip
 from reader.chips.hidden_state import FACTORY_STATE
 from reader.chips.image import blank_image
 from reader.chips.ntag424 import Ntag424Chip
-from reader.chips.ntag424_layout import FileSettings
+from reader.chips.ntag424_layout import NATIVE_CLASS, FileSettings, Native, Status
 from reader.chips.ntag424_memory import Ntag424
 from reader.chips.profile import ChipLost, ChipObstacle, ChipRefused
 from reader.chips.timing import Chip, tap_commands
@@ -72,6 +72,22 @@ def test_top_up_and_sale_send_exactly_the_commands_of_the_timing_model(band):
     assert isinstance(view, ValidWristband) and (view.record.seq, view.record.balance) == (2, 1350)
 
 
+@pytest.mark.parametrize("unknown", [Native.GET_FILE_SETTINGS, Native.READ_DATA])
+def test_other_type_4_chip_gets_iso_commands_and_is_read_back(band, unknown):
+    """A DESFire EV1 answers GetFileSettings, but has another code for ReadData."""
+    active, record = ActiveChip(band.image), bytes(range(106))
+
+    def transceive(command):
+        is_unknown = command[0] == NATIVE_CLASS and command[1] in {unknown, Native.WRITE_DATA}
+        return Status.ILLEGAL_COMMAND.word if is_unknown else active.transceive(command)
+
+    chip = Ntag424Chip(band.image.uid, transceive)
+    chip.select()
+    chip.read_slots()
+    chip.write_slot(1, record)
+    assert not chip.confirms_writes and chip.read_slot(1) == active.image.memory[-106:] == record
+
+
 def test_short_ndef_link_and_the_records_do_not_overlap(band):
     link = bytes.fromhex("0010d1010c5504") + b"example.org"
     band.tap(Operation.TOP_UP, 2000)
@@ -97,7 +113,7 @@ def test_chip_that_needs_a_key_for_writing_is_recognised_before_any_write(band):
     configured(band, "0000e0")
     chip, _ = band.read()
     assert chip.obstacle is ChipObstacle.LOCKED
-    with pytest.raises(ChipRefused, match="6982"):
+    with pytest.raises(ChipRefused, match="91ae"):
         chip.write_slot(0, bytes(106))
 
 

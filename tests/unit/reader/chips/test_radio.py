@@ -15,6 +15,7 @@ from mesh.payments.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTE
 from reader.chips.emulator import Applet
 from reader.chips.image import blank_image
 from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, IsoDepChip
+from reader.chips.line import POLLS_PER_FIELD
 from reader.chips.ntag_memory import NAK
 from reader.chips.profile import ChipIdentity, ChipLost, ChipRefused, NoReaderDevice
 from reader.chips.radio import Radio
@@ -80,7 +81,7 @@ def traffic(transport):
 
 @pytest.mark.parametrize(
     ("kind", "is_keyed", "sale"),
-    [(Chip.NTAG213, False, (12, 472)), (Chip.NTAG424, False, (9, 746)), (Chip.NTAG424, True, (10, 882))],
+    [(Chip.NTAG213, False, (12, 472)), (Chip.NTAG424, False, (7, 586)), (Chip.NTAG424, True, (9, 731))],
 )
 def test_commands_and_bytes_of_a_sale_and_of_an_empty_poll(kind, is_keyed, sale):
     transport, band = Transport(), Memory(blank_image(b"serial 1", kind))
@@ -101,7 +102,7 @@ def test_commands_and_bytes_of_a_sale_and_of_an_empty_poll(kind, is_keyed, sale)
         chip.enter(replace(CARD, chip_keys=keys))
         chip.read_slots()
         chip.write_slot(slot, record)
-        assert chip.read_slot(slot) == record
+        assert chip.read_slot(slot) == record if kind in LAYOUTS else chip.confirms_writes
     assert traffic(transport) == sale
 
 
@@ -141,6 +142,41 @@ def test_field_is_reset_between_any_two_polls():
     transport.chip, transport.garbles = Memory(blank_image(b"serial 1", Chip.NTAG213)).on_antenna(), True
     assert radio.poll() is not None and radio.poll() is not None
     assert transport.steps == "-P-P-P-P"
+
+
+def test_empty_field_that_is_kept_on_is_still_reset_about_once_a_second():
+    transport = FieldSpy()
+    radio = Radio(frontend(transport))
+    for _ in range(POLLS_PER_FIELD + 1):
+        assert radio.poll(keep_field=True) is None
+    assert transport.steps == "-" + "P" * POLLS_PER_FIELD + "-P" and transport.is_field_on
+    assert radio.poll() is None and not transport.is_field_on
+
+
+@pytest.mark.parametrize("keep_field", [False, True])
+@pytest.mark.parametrize("kind", [Chip.NTAG213, Chip.NTAG424])
+def test_resting_wristband_is_found_by_every_poll(kind, keep_field):
+    transport = Transport()
+    radio = Radio(frontend(transport))
+    assert radio.poll(keep_field=keep_field) is None
+    transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
+    for _ in range(2):
+        found = radio.poll(keep_field=keep_field)
+        assert found is not None
+        radio.activate(found).select()
+
+
+@pytest.mark.parametrize(("kind", "requests"), [(Chip.NTAG213, 2), (Chip.NTAG424, None)])
+def test_emulated_chip_that_is_selected_ignores_requests_until_the_field_is_reset(kind, requests):
+    transport = Transport()
+    transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
+    clf = frontend(transport)
+    find(Radio(clf))
+    chipset = clf.device.chipset
+    chipset.rf_configuration(0x05, bytes(3))  # One request per poll.
+    assert next((n for n in range(1, 5) if chipset.in_list_passive_target(1, 0, b"")), None) == requests
+    clf.device.mute()
+    assert chipset.in_list_passive_target(1, 0, b"")
 
 
 @DRIVERS

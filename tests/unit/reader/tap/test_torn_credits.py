@@ -56,6 +56,18 @@ def test_wristband_that_missed_a_cancelled_reissue_gets_it_once_on_its_return(wo
 
 
 @scenario
+def test_confirmed_write_is_committed_without_a_read_back_and_only_once(world, bar):
+    lost, new = world.chip(2000), world.chip(0)
+    reissue(world, bar, lost, 2000)
+    bar.hold(new, torn_after=10)
+    bar.cancel()
+    assert greens(bar.hold(new, confirms=True, misread=True))[0].already_paid
+    bar.sale(500)
+    assert greens(bar.hold(new, confirms=True, misread=True))[0].balance_minor == balance(bar, new) == 1500
+    assert len(bar.taps) == 2 and not bar.stored
+
+
+@scenario
 def test_no_order_starts_before_a_torn_reissue_is_settled(world, bar):
     lost, first, second = world.chip(2000), world.chip(0), world.chip(0)
     reissue(world, bar, lost, 2000)
