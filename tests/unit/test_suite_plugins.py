@@ -112,6 +112,15 @@ def test_tiers_and_shards_run_every_test_once_and_import_only_what_they_run(tmp_
 
 
 @pytest.mark.full
+@pytest.mark.parametrize(("selection", "is_valid"), [(["test_it.py"], True), (["-k", "mistyped"], False)])
+def test_empty_tier_points_to_the_other_unless_the_selection_is_mistyped(tmp_path, selection, is_valid):
+    (tmp_path / SLOW_TESTS).parent.mkdir()
+    (tmp_path / SLOW_TESTS).touch()
+    output = run_suite(tmp_path, "def test_quick(): pass", "selection", "--tier=full", *selection)
+    assert "1 deselected" in output and ("Try `make test`" in output) == is_valid
+
+
+@pytest.mark.full
 def test_skipped_tests_are_grouped_by_the_missing_program(tmp_path):
     source = "import pytest\n"
     source += "".join(f"def test_{at}(): pytest.skip('no {name}')\n" for at, name in enumerate(["ip", "nft", "nft"]))

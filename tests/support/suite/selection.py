@@ -41,3 +41,13 @@ def pytest_itemcollected(item):
     """Mark the recorded tests `full`. That includes any new test in a recorded module, so that none is in no tier."""
     if not item.config.stash[_SLOW].isdisjoint((item.nodeid, item.nodeid.partition("::")[0])):
         item.add_marker(pytest.mark.full(recorded=True))
+
+
+def pytest_sessionfinish(session, exitstatus):
+    """A folder or a shard may have all of its tests in other tiers. That is no failure, unlike a mistyped selection."""
+    config = session.config
+    is_valid = not config.option.keyword and all((config.invocation_params.dir / path).exists() for path in config.args)
+    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and config.option.tier and is_valid:
+        session.exitstatus = pytest.ExitCode.OK
+        other = "make test-full" if config.option.tier == "quick" else "make test"
+        config.get_terminal_writer().line(f"\nThis selection has no {config.option.tier} tests. Try `{other}`.")
