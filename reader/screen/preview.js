@@ -27,9 +27,8 @@ export class Preview {
 
   // Cover the card with the copy if it shows exactly `face`, and return whether it does.
   reveal(face, number) {
-    const prepared = this.#prepared;
+    if (this.#prepared !== JSON.stringify(face)) return false;
     this.#prepared = "";
-    if (prepared !== JSON.stringify(face)) return false;
     this.#host.classList.add("revealed");
     // Element Timing ignores shadow trees, so a speck of text reports this frame.
     const marker = createElement("span", { className: "marker", textContent: ".", ariaHidden: "true" });

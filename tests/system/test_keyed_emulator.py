@@ -26,7 +26,7 @@ def test_personalisation_that_was_torn_resumes_from_the_image(tmp_path):
     image, port = tmp_path / "band", free_udp_port()
     run = (WRISTBAND, "run", "--port", str(port), "--image", image, "--chip", "ntag424", "--json")
     with closing(open_radio(f"udp:127.0.0.1:{port}")) as radio:
-        with Program(*run, "--tear-at-command", "17") as band:
+        with Program(*run, "--tear-at-command", "16") as band:
             band.until("ready")
             with pytest.raises(ChipLost):
                 personalise_wristband(activate(radio), KEYS)

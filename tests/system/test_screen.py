@@ -423,12 +423,10 @@ def test_view_without_a_terminal_says_what_it_needs(device: Path) -> None:
     assert refused.returncode == 2 and "--view requires a terminal" in refused.stderr
 
 
-HOLD_TIMERS = """(() => {
-  const original = setTimeout;
-  window.held = [];
-  window.setTimeout = (work, ms) => (ms === 50 ? -held.push(work) : original(work, ms));
+WATCH_PREVIEW = """(() => {
+  window.preview = document.querySelector(".preview");
+  new MutationObserver(() => (window.wasRevealed ||= preview.matches(".revealed"))).observe(preview, { attributes: true });
 })()"""
-"""Keeps the page from drawing the card and the desk after it has revealed a preview."""
 
 
 def picture_of_card(page):
@@ -448,22 +446,19 @@ def test_result_that_was_laid_out_in_advance_is_invisible_until_it_is_real(tmp_p
     bar.tap("topup 20")
     staff.touch("Drink 1", "Pay")
     staff.sees("plain", "TO PAY")
+    page.run(WATCH_PREVIEW)
     bar.present("band", "--tear-after", "0")
     page.until("document.querySelector('.faces').dataset.light === 'amber'")
     torn = picture_of_card(page)
-    page.run("document.querySelector('.preview').style.display = 'none'")
-    assert picture_of_card(page) == torn and "PAID" not in page.run("document.body.innerText")
+    page.run("preview.hidden = true")
+    assert picture_of_card(page) == torn and not page.run(
+        "!!window.wasRevealed || /PAID/.test(document.body.innerText)"
+    )
 
-    page.run("document.querySelector('.preview').style.display = ''")
+    page.run("preview.hidden = false")
     bar.present("band")
     staff.sees("green", "PAID")
-    bar.remove_wristband()
-    staff.touch("Drink 2", "Pay")
-    staff.sees("plain", "TO PAY")
-    page.run(HOLD_TIMERS)
-    bar.present("band")
-    page.until("!!document.querySelector('.preview.revealed')")
-    revealed = picture_of_card(page)
-    page.run("held.forEach((work) => work())")
-    staff.sees("green", "PAID")
-    assert picture_of_card(page) == revealed != torn and not page.run("!!document.querySelector('.preview.revealed')")
+    paid = picture_of_card(page)
+    assert page.run("wasRevealed && !preview.matches('.revealed')")
+    page.run("preview.style.opacity = 1; document.querySelector('.faces').style.visibility = 'hidden'")
+    assert picture_of_card(page) == paid != torn

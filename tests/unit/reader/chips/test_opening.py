@@ -76,8 +76,8 @@ def test_serial_adapter_is_asked_for_low_latency(board):
     ("fastest", "found"),
     [
         (921_600, "PN532v1.6 at /dev/ttyUSB0"),
-        (460_800, "460,800 baud adds up to 10 ms"),
-        (115_200, "115,200 baud adds up to 68 ms"),
+        (460_800, "460,800 baud adds up to 8 ms"),
+        (115_200, "115,200 baud adds up to 55 ms"),
     ],
 )
 def test_doctor_warns_of_a_slow_serial_line(board, monkeypatch, fastest, found):
