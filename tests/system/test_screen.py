@@ -425,7 +425,8 @@ def test_view_without_a_terminal_says_what_it_needs(device: Path) -> None:
 
 WATCH_PREVIEW = """(() => {
   window.preview = document.querySelector(".preview");
-  new MutationObserver(() => (window.wasRevealed ||= preview.matches(".revealed"))).observe(preview, { attributes: true });
+  const observer = new MutationObserver(() => (window.wasRevealed ||= preview.matches(".revealed")));
+  observer.observe(preview, { attributes: true });
 })()"""
 
 

@@ -112,12 +112,23 @@ def test_tiers_and_shards_run_every_test_once_and_import_only_what_they_run(tmp_
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("selection", "is_valid"), [(["test_it.py"], True), (["-k", "mistyped"], False)])
-def test_empty_tier_points_to_the_other_unless_the_selection_is_mistyped(tmp_path, selection, is_valid):
+@pytest.mark.parametrize(
+    ("recorded", "options", "code", "text"),
+    [
+        ("", ["--tier=full", "test_it.py"], 0, "Try `make test`"),
+        ("", ["--tier=quick", "-k", "mistyped"], 5, "Try `make test-full`"),
+        ("test_it.py::test_one", ["--tier=quick"], 0, "1 passed"),
+        ("test_it.py", ["--tier=full"], 4, "remove the line 'test_it.py'"),
+    ],
+)
+def test_empty_tier_passes_and_the_quick_marker_is_never_ignored(tmp_path, recorded, options, code, text):
     (tmp_path / SLOW_TESTS).parent.mkdir()
-    (tmp_path / SLOW_TESTS).touch()
-    output = run_suite(tmp_path, "def test_quick(): pass", "selection", "--tier=full", *selection)
-    assert "1 deselected" in output and ("Try `make test`" in output) == is_valid
+    (tmp_path / SLOW_TESTS).write_text(recorded)
+    (tmp_path / "test_it.py").write_text("import pytest\n@pytest.mark.quick\ndef test_one(): pass")
+    command = [sys.executable, "-m", "pytest", "-p", "tests.support.suite.selection", *options]
+    environment = os.environ | {"PYTHONPATH": str(TREE)}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == code and text in done.stdout + done.stderr
 
 
 @pytest.mark.full

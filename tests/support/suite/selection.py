@@ -39,15 +39,20 @@ def pytest_ignore_collect(collection_path, config):
 
 def pytest_itemcollected(item):
     """Mark the recorded tests `full`. That includes any new test in a recorded module, so that none is in no tier."""
-    if not item.config.stash[_SLOW].isdisjoint((item.nodeid, item.nodeid.partition("::")[0])):
+    recorded, module = item.config.stash[_SLOW], item.nodeid.partition("::")[0]
+    if item.get_closest_marker("quick"):
+        if module in recorded:
+            raise pytest.UsageError(f"{item.nodeid} is marked `quick`: remove the line '{module}' from {SLOW_TESTS}")
+    elif not recorded.isdisjoint((item.nodeid, module)):
         item.add_marker(pytest.mark.full(recorded=True))
 
 
 def pytest_sessionfinish(session, exitstatus):
     """A folder or a shard may have all of its tests in other tiers. That is no failure, unlike a mistyped selection."""
     config = session.config
-    is_valid = not config.option.keyword and all((config.invocation_params.dir / path).exists() for path in config.args)
-    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and config.option.tier and is_valid:
+    if exitstatus != pytest.ExitCode.NO_TESTS_COLLECTED or not config.option.tier:
+        return
+    other = "make test-full" if config.option.tier == "quick" else "make test"
+    config.get_terminal_writer().line(f"\nNo {config.option.tier} test is selected. Try `{other}`, or `make soak`.")
+    if not config.option.keyword and all((config.invocation_params.dir / path).exists() for path in config.args):
         session.exitstatus = pytest.ExitCode.OK
-        other = "make test-full" if config.option.tier == "quick" else "make test"
-        config.get_terminal_writer().line(f"\nThis selection has no {config.option.tier} tests. Try `{other}`.")
