@@ -460,6 +460,9 @@ class Ingester:
             self.admission.reconsider()
             for log in self.frontier.logs.values():
                 self.quarantine_if_revoked(log)
+                if log.genesis.certificate.serial == statement.serial:  # The counted entries may now be trusted.
+                    self.renew_untrusted_budget(log.log_id)
+                    self._overflowing.discard(log.log_id)
             effects.append(events.Revoked(statement))
 
     def distrust(self, log_id: bytes, seq: int, effects: list[Effect]) -> None:
