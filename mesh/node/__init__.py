@@ -15,6 +15,7 @@ from mesh.core.kinds import APPLICATION_KINDS
 from mesh.node.authority import Authority
 from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Event, ExchangeResult, Fork, Retraction, Revocation
+from mesh.node.gaps import Gap
 from mesh.node.maps import Map, MapValue
 from mesh.node.member import Node
 from mesh.node.opening import open_node
@@ -28,6 +29,7 @@ __all__ = [
     "Event",
     "ExchangeResult",
     "Fork",
+    "Gap",
     "Map",
     "MapValue",
     "Node",

@@ -22,6 +22,7 @@ from mesh.node.events import Entry
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
 from mesh.node.key_sharing import hand_over, publish_keys
+from mesh.node.last_errors import LOGGER
 from mesh.node.member import Node, host_of, run_and_merge
 from mesh.shell.identity.authority import ROOT_KEY_FILE, NameTaken, create_authority, open_authority
 from mesh.shell.identity.enrolment import install_certificate, make_device
@@ -154,6 +155,8 @@ class Authority:
                 f"{node.name} is or would be revoked itself; nothing was revoked. Use another member's node"
             )
         if keep is None:
+            if any(gap.author == member.name for gap in host.gaps.find()):
+                LOGGER.warning("%s lacks entries of %s, so the revocation keeps none after the gaps", node.name, name)
             logs = map(host.node.frontier.logs.__getitem__, host.index.trust.logs_of(member.serial))
             log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]
             cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 
@@ -87,11 +87,20 @@ class ExchangeResult:
         imported: The number of entries that were new to the node, whether or not they are trusted.
         exported: The number of entries that were new to the folder.
         problems: One message for each file that could not be imported, and one if this member is revoked.
+        refused: The paths of the intact files that were not stored. They are also `problems`, unless the node only has
+            enough of a revoked member's untrusted entries.
+        created: The folder did not exist. Unless this is its first use, the stick is probably not mounted.
+        found_nothing: The folder had no authentic file of this mesh.
+
+    Only the first three attributes take part in comparisons.
     """
 
     imported: int
     exported: int
     problems: tuple[str, ...]
+    refused: tuple[str, ...] = field(default=(), compare=False)
+    created: bool = field(default=False, compare=False)
+    found_nothing: bool = field(default=False, compare=False)
 
 
 Event: TypeAlias = Entry | Retraction | Fork | Revocation

@@ -47,6 +47,19 @@ def _read_segments(author: str, log_id: bytes, segments: Sequence[Segment], stor
     ]
 
 
+async def find_lost_logs(host: IndexHost, cursor: Cursor) -> set[bytes]:
+    """Return the logs in which a cursor has passed an entry or a fork that the node does not have."""
+    frontier, lost = host.node.frontier, set()
+    for log_id, (seq, identifier, *_) in cursor.bookmarks.items():
+        if frontier.missing_entries(log_id, seq) or not (
+            frontier.holds(log_id, Position(seq, identifier), allow_detached=False)
+            or identifier in map(entry_id, await host.read_entry(log_id, seq))
+        ):
+            lost.add(log_id)
+    forks = host.node.untrusted_from
+    return lost | {log_id for log_id, seq in cursor.forks.items() if seq < forks.get(log_id, math.inf)}
+
+
 class Feed:
     """The events that follow `cursor`. Changes of trust come before further entries.
 

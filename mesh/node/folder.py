@@ -88,23 +88,29 @@ class _Exchange:
         self._problems: dict[ChunkFile, str] = {}
 
     async def run(self) -> ExchangeResult:
-        await self._in_thread(self._files.create)
+        created = await self._in_thread(self._files.create)
         for _ in range(_SCANS_MAX):
             with self._host.importing():
                 await self._import(await self._in_thread(self._files.scan))
             if not await self._needs_rescan():
                 break
+        refused = tuple(sorted(file.path for file in self._cache.refused))
+        result = partial(
+            ExchangeResult, refused=refused, created=created, found_nothing=not (self._cache.stored or refused)
+        )
         if self._host.is_revoked:
-            return ExchangeResult(self._imported, 0, (f"{self._keyring.problem}, so it exports nothing",))
+            return result(self._imported, 0, (f"{self._keyring.problem}, so it exports nothing",))
         present = await self._in_thread(lambda: [file for file in self._problems if os.path.lexists(file.path)])
-        problems = [f"{file.path}: {self._problems[file]}" for file in present if not self._is_surplus(file)]
+        problems = [f"{file.path}: {self._problems[file]}" for file in present if not await self._is_surplus(file)]
         if not self._keyring.can_encrypt and not self._host.usage(Lane.CONTROL).logs:
             await self._host.open_lane(Lane.CONTROL)  # Its genesis shows an authority whom it has forgotten.
         await self._export()
-        return ExchangeResult(self._imported, self._exported, tuple(problems))
+        return result(self._imported, self._exported, tuple(problems))
 
-    def _is_surplus(self, file: ChunkFile) -> bool:
-        """Return True if a file was refused because the node has enough of a revoked member's untrusted entries."""
+    async def _is_surplus(self, file: ChunkFile) -> bool:
+        """Return True for a stray whose entries the node has, and for a revoked member's excess untrusted entries."""
+        if file.is_stray and await self._find(file.name) is not None:
+            return True
         log_id, host = file.name.log_id, self._host
         is_revoked = host.index.trust.author(log_id) in host.node.revocations
         return file in self._cache.refused and is_revoked and host.node.is_full(log_id)
@@ -167,9 +173,11 @@ class _Exchange:
 
     async def _export(self) -> None:
         if self._keyring.can_encrypt:  # Make room for the replacements.
-            damaged = [file.path for file in self._problems if await self._find(file.name) is not None]
+            damaged = [
+                one.path for one in self._problems if not one.is_stray and await self._find(one.name) is not None
+            ]
             await self._in_thread(partial(remove_files, damaged))
-        by_log, exported = _by_log(self._cache.stored), self._cache.exported
+        by_log, exported = _by_log(file for file in self._cache.stored if not file.is_stray), self._cache.exported
         changed = [log for key, log in self._logs.items() if exported.get(key) != (self._count(key), by_log[key])]
         for log in sorted(changed, key=lambda log: (log.genesis.lane, log_order(log.genesis))):
             count = self._count(log.log_id)

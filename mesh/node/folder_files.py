@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 import re
 import secrets
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -18,7 +19,10 @@ from mesh.courier.parcels import BadParcel, ChunkName, parse_chunk_name
 from mesh.shell.identity.keys import Identity
 from mesh.shell.system.files import replace_file, sync_directory
 
-_FILE_NAME: Final = re.compile(r"([0-2])-(.+)-[0-9a-f]{8}\.chunk")
+_STEM: Final = re.compile(r"([0-2])-([0-9a-f]{32}\.\d+\.\d+\.[0-9a-f]{16})-[0-9a-f]{8}")
+_MESH_DIRECTORY: Final = re.compile(r"([0-9a-f]{16})-[0-9a-f]\b")
+_OTHER_DIRECTORIES_MAX: Final = 256
+"""Searched for strays, nearest first. The folder may be the top of a large disk."""
 _TIMESTAMP_STEP_S: Final = 2
 """The resolution of modification times on FAT."""
 
@@ -31,34 +35,66 @@ class ChunkFile(NamedTuple):
     path: str
     size_bytes: int
     times_ns: tuple[int, int]
+    is_stray: bool = False
+    """A copy has renamed or moved it. It is imported, but left alone, and earlier releases do not see it."""
 
 
-def _stat(lane: Lane, name: ChunkName, path: str) -> ChunkFile:
+def _stat(lane: Lane, name: ChunkName, path: str, *, is_stray: bool = False) -> ChunkFile:
     status = os.lstat(path)
-    return ChunkFile(lane, name, path, status.st_size, (status.st_mtime_ns, status.st_ctime_ns))
+    return ChunkFile(lane, name, path, status.st_size, (status.st_mtime_ns, status.st_ctime_ns), is_stray)
+
+
+def _find_chunks(items: Iterable[os.DirEntry[str]], *, is_in_place: bool) -> Iterator[ChunkFile]:
+    for item in items:
+        if (match := _STEM.search(item.name.lower())) and item.is_file(follow_symlinks=False):
+            is_stray = not is_in_place or item.name != f"{match[0]}.chunk"
+            with suppress(BadParcel, FileNotFoundError):
+                yield _stat(Lane(int(match[1])), parse_chunk_name(match[2]), item.path, is_stray=is_stray)
+
+
+def _list_directory(path: Path) -> list[os.DirEntry[str]]:
+    """Hidden names are temporary files, resource forks and old versions."""
+    return [item for item in os.scandir(path) if not item.name.startswith(".")]
 
 
 class FolderFiles:
     """Files are spread over 16 subdirectories, because a FAT32 directory has room for only about 8,000 such names."""
 
     def __init__(self, path: Path, identity: Identity) -> None:
-        self._path = path
-        self._directories = [path / f"{identity.root.venue_id.hex()[:16]}-{digit:x}" for digit in range(16)]
+        self._path, self._mesh = path, identity.root.venue_id.hex()[:16]
+        self._directories = [path / f"{self._mesh}-{digit:x}" for digit in range(16)]
         self._partial = path / f".{identity.certificate.serial:040x}.partial"
 
-    def create(self) -> None:
-        """Create the folder, but not its parent, which may be a missing mount point."""
-        _ensure_directory(self._path)
+    def create(self) -> bool:
+        """Create the folder, but not its parent, which may be a missing mount point. Return False if it existed."""
+        return _ensure_directory(self._path)
 
     def scan(self) -> list[ChunkFile]:
-        files = []
-        for directory in set(self._path.iterdir()).intersection(self._directories):
-            if directory.is_dir() and not directory.is_symlink():
-                for item in list(os.scandir(directory)):
-                    if (match := _FILE_NAME.fullmatch(item.name)) and item.is_file(follow_symlinks=False):
-                        with suppress(BadParcel, FileNotFoundError):
-                            files.append(_stat(Lane(int(match[1])), parse_chunk_name(match[2]), item.path))
+        files: list[ChunkFile] = []
+        directories, others = deque([self._path]), 0
+        while directories:
+            directory = directories.popleft()
+            is_own = self._is_own(directory)
+            others += not is_own
+            if others > _OTHER_DIRECTORIES_MAX and not is_own:
+                continue
+            try:
+                items = _list_directory(directory)
+                files += _find_chunks(items, is_in_place=is_own)
+                directories += [Path(item.path) for item in items if self._may_have_chunks(item)]
+            except OSError:
+                if is_own or directory == self._path:  # Others, such as lost+found, need not be readable.
+                    raise
         return sorted(files)
+
+    def _is_own(self, directory: Path) -> bool:
+        """Return True if this mesh writes there. On FAT, the name may be in upper case."""
+        own = self._path / directory.name.lower()
+        return own in self._directories and own.is_dir() and own.samefile(directory)
+
+    def _may_have_chunks(self, item: os.DirEntry[str]) -> bool:
+        match = _MESH_DIRECTORY.search(item.name.lower())
+        return item.is_dir(follow_symlinks=False) and (match is None or match[1] == self._mesh)
 
     def write(self, lane: Lane, name: ChunkName, data: bytes) -> ChunkFile:
         """Add a file atomically and durably."""
@@ -82,10 +118,12 @@ def remove_files(paths: Iterable[str | Path]) -> None:
             Path(path).unlink()
 
 
-def _ensure_directory(path: Path) -> None:
-    if not path.is_dir():
-        try:
-            path.mkdir(exist_ok=True)
-        except FileExistsError:
-            raise OSError(f"{path} is not a directory") from None
-        sync_directory(path.parent)
+def _ensure_directory(path: Path) -> bool:
+    if path.is_dir():
+        return False
+    try:
+        path.mkdir(exist_ok=True)
+    except FileExistsError:
+        raise OSError(f"{path} is not a directory") from None
+    sync_directory(path.parent)
+    return True

@@ -13,7 +13,7 @@ from mesh.errors import LocalError
 from mesh.node.backlog import Backlog
 from mesh.node.corrections import find_corrections, is_undecided
 from mesh.node.events import Entry, Retraction
-from mesh.node.feed import Feed
+from mesh.node.feed import Feed, find_lost_logs
 from mesh.node.host import IndexHost
 from mesh.node.outbox import Outbox, load_outbox
 
@@ -31,7 +31,7 @@ async def forward(host: IndexHost, name: str, send: Send, batch_size: int, *, fo
     outbox = await calls.run(trio.to_thread.run_sync, load_outbox, host.identity.directory, name)
     forwarder = _Forwarder(host, name, outbox, batch_size, follow=follow)
     await calls.run(forwarder.start)
-    while batch := outbox.pending[:batch_size]:
+    while batch := forwarder.batch:
         sending = send(batch)
         if not inspect.isawaitable(sending):
             raise TypeError("send must be an async function")
@@ -43,30 +43,50 @@ async def forward(host: IndexHost, name: str, send: Send, batch_size: int, *, fo
             await calls.run(forwarder.confirm)
 
 
+def _describe(event: Entry | Retraction) -> str:
+    what = f"entry {event.seq}" if isinstance(event, Entry) else f"the retraction from entry {event.from_seq}"
+    return f"{what} of {event.author}'s log {event.log_id.hex()}"
+
+
 class _Forwarder:
     """The steps between two calls of `send`, in the node's thread. Each ends with the next batch saved."""
 
     def __init__(self, host: IndexHost, name: str, outbox: Outbox, batch_size: int, *, follow: bool) -> None:
-        self._host, self._outbox, self._batch_size, self._follows = host, outbox, batch_size, follow
+        self._host, self._name, self._outbox, self._follows = host, name, outbox, follow
+        self._batch_size = self._batch_size_max = batch_size
+        """It halves after a failure, because the receiver or the link may have a limit, and grows back more slowly."""
         self._source = f"forwarding to {name}"
         self._feed = Feed(host, outbox.cursor)
         self._backlog: Backlog | None = None
         self._trust_version = -1
         self._retry_s = _RETRY_S
 
+    @property
+    def batch(self) -> list[Entry | Retraction]:
+        return self._outbox.pending[: self._batch_size]
+
     async def start(self) -> None:
+        # Lost entries are not retracted: peers usually return them, and otherwise the receiver has the only copy.
+        self._host.errors.clear(source := f"forwarded to {self._name}")
+        if lost := await find_lost_logs(self._host, self._outbox.cursor):
+            text = "the receiver keeps entries that this node had lost when forwarding began. Peers may return them"
+            self._host.errors.report(source, f"{text}. Logs: {', '.join(sorted(map(bytes.hex, lost)))}", expires=True)
         self._backlog = None if self._follows else Backlog(self._host, self._outbox.cursor)
         await self._prepare(is_saved=True)
 
     async def confirm(self) -> None:
         self._outbox.remove(self._batch_size)
+        self._batch_size = min(self._batch_size + self._batch_size // 4 + 1, self._batch_size_max)
         self._host.errors.clear(self._source)
         self._retry_s = _RETRY_S
         await self._prepare(is_saved=False)
 
     async def back_off(self, error: Exception) -> None:
         """The jitter keeps several forwarders from retrying at once."""
-        self._host.errors.report(self._source, f"{type(error).__name__}: {error}; still trying")
+        first, *others = self.batch
+        subject = "" if others else f"cannot send {_describe(first)}, and later events wait for it: "
+        self._host.errors.report(self._source, f"{subject}{type(error).__name__}: {error}; still trying")
+        self._batch_size = max(1, self._batch_size // 2)
         await trio.sleep(self._retry_s * random.uniform(0.5, 1.0))
         self._retry_s = min(2 * self._retry_s, _RETRY_S_MAX)
         await self._prepare(is_saved=True)
@@ -74,10 +94,10 @@ class _Forwarder:
     async def _prepare(self, *, is_saved: bool) -> None:
         outbox = self._outbox
         while True:
-            before = outbox.pending
+            before = outbox.pending, outbox.corrections
             with trio.CancelScope(shield=True):  # A batch that was confirmed is not sent again after a shutdown.
                 await self._fill()
-                if not is_saved or outbox.pending != before:
+                if not is_saved or (outbox.pending, outbox.corrections) != before:
                     await trio.to_thread.run_sync(outbox.save)
             if self._host.is_revoked:
                 name = self._host.certificate.name
@@ -112,9 +132,10 @@ class _Forwarder:
     def _make_corrections(self) -> None:
         host, outbox = self._host, self._outbox
         self._trust_version = host.index.trust.version
-        for log_id, correction in find_corrections(host).items():
-            if outbox.corrections.get(log_id) != correction:
-                outbox.corrections[log_id] = correction
+        # One that the logs no longer support is forgotten, so that it is made again if its cause returns.
+        made, outbox.corrections = outbox.corrections, find_corrections(host)
+        for log_id, correction in outbox.corrections.items():
+            if made.get(log_id) != correction:
                 author = host.node.frontier.logs[log_id].genesis.certificate.name
                 outbox.retract(Retraction(author, log_id, correction.from_seq))
                 if correction.resend_under:

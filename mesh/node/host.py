@@ -17,6 +17,7 @@ from mesh.device.own_logs import EntryDraft
 from mesh.node.appender import Appender
 from mesh.node.calls import Calls, MakeCalls
 from mesh.node.confirmations import Confirmations
+from mesh.node.gaps import GapFinder
 from mesh.node.index import LogIndex
 from mesh.node.last_errors import LOGGER, LastErrors
 from mesh.replication import events
@@ -53,6 +54,7 @@ class IndexHost(Host):
         self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
         self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
         self.errors, self.confirmations = LastErrors(), Confirmations(self)
+        self.gaps = GapFinder(self.node.frontier, self.index)
         self._is_writing_proofs = False
         self.linger_until = -math.inf
         """Peers may need the node until about this time, in order to finish their own waits."""

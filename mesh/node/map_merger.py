@@ -3,38 +3,49 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
-from weakref import WeakValueDictionary
 
 import trio
 
 from mesh.core.kinds import MAP_KIND
 from mesh.node.backlog import Backlog
 from mesh.node.events import Event
-from mesh.node.feed import Feed
+from mesh.node.feed import Feed, find_lost_logs
 from mesh.node.host import IndexHost
 from mesh.node.map_store import MAPS_FILE, Contents, MapStore
-from mesh.node.map_writes import encode_write
+from mesh.node.map_writes import Version, decode_write, encode_write
 
 _COMMIT_EVENTS: Final = 1024
+
+
+@dataclass(slots=True, eq=False)
+class PendingWrite:
+    """A write that the application can read already, although it is not stored yet."""
+
+    map: str
+    key: str
+    value: str | None
+    time_ms: int
+    ended: trio.Event = field(default_factory=trio.Event)
+    result: Version | Exception = field(default_factory=lambda: trio.ClosedResourceError("the node was interrupted"))
+    """Valid once it has ended."""
 
 
 class MapMerger:
     """Does nothing until the first map is opened. From then on, one feed serves all maps."""
 
     def __init__(self, host: IndexHost) -> None:
-        self._host = host
+        self._host, self.author = host, host.certificate.name
         self._merging = trio.Lock()
         self._started: tuple[MapStore, Feed] | None = None
         self._index_version = -1
         """The maps reflect the logs as of this version, or a later one."""
         self._unsaved: list[Event] = []
-        self._contents: dict[str, Contents] = {}
         self._listeners: dict[str, Callable[[Contents], None]] = {}
-        self._key_locks = WeakValueDictionary[tuple[str, str], trio.StrictFIFOLock]()
         self._updates = Counter[str]()
         self._waiting = trio.lowlevel.ParkingLot()
 
@@ -42,23 +53,63 @@ class MapMerger:
         """Pass a map's contents, and later its changed keys, to `listener` in the application's thread."""
         async with self._merging:
             if self._started is None:
-                store = await trio.to_thread.run_sync(MapStore, self._host.identity.directory / MAPS_FILE)
+                store = await self._open_store()
                 self._host.tasks.start_soon(self._follow, store)
                 self._started = store, Feed(self._host, store.cursor, ordered=False)
             if name not in self._listeners:
                 contents = await trio.to_thread.run_sync(self._started[0].load, name)
-                self._contents[name], self._listeners[name] = {}, listener
-                self._publish(name, contents)
+                self._listeners[name] = listener
+                self._notify(name, partial(listener, contents))
         await self.catch_up()
 
-    async def write(self, name: str, key: str, value: str | None) -> None:
-        """Set or delete a key. Writes to one key take turns, so that each replaces the one before."""
-        async with self._key_locks.setdefault((name, key), trio.StrictFIFOLock()):
-            current = self._contents[name].get(key, ())
-            if value is not None or any(version.value is not None for version in current):
-                await self._host.appender.append(MAP_KIND, [encode_write(name, key, value, current)])
-                with trio.CancelScope(shield=True):
-                    await self.catch_up()
+    async def _open_store(self) -> MapStore:
+        """A restore or a power cut can leave the file ahead of the logs, with values that no peer will ever have."""
+        store = await trio.to_thread.run_sync(MapStore, self._host.identity.directory / MAPS_FILE)
+        try:
+            if await find_lost_logs(self._host, store.cursor):
+                await trio.to_thread.run_sync(store.reset)
+        except BaseException:
+            store.close()
+            raise
+        return store
+
+    async def write(
+        self, write: PendingWrite, seen: PendingWrite | Sequence[Version], on_end: Callable[[bool], None]
+    ) -> None:
+        """Store a write that replaces what its caller has `seen`. Others may build on it, so it cannot be cancelled.
+
+        `on_end` runs in the application's thread. It gets True if this write has failed and so dooms all later ones.
+        """
+        self._host.tasks.start_soon(self._store, write, seen, on_end)
+        with trio.CancelScope(shield=True):
+            await write.ended.wait()
+        if isinstance(write.result, Exception):
+            raise write.result
+
+    @trio.lowlevel.enable_ki_protection
+    async def _store(
+        self, write: PendingWrite, seen: PendingWrite | Sequence[Version], on_end: Callable[[bool], None]
+    ) -> None:
+        has_failed = False
+        try:
+            if isinstance(seen, PendingWrite):
+                await seen.ended.wait()
+                if isinstance(seen.result, Exception):  # This value may be derived from one that was taken back.
+                    write.result = seen.result
+                    return
+                seen = [seen.result]
+            (entry,) = await self._host.appender.append(
+                MAP_KIND, [encode_write(write.map, write.key, write.value, seen)]
+            )
+            stored = decode_write(entry)
+            assert stored is not None
+            write.result = stored.version
+            await self.catch_up()
+        except Exception as error:  # noqa: BLE001
+            write.result, has_failed = error, True
+        finally:
+            self._notify(write.map, partial(on_end, has_failed))
+            write.ended.set()
 
     async def wait_for_update(self, name: str, received: int) -> None:
         """Wait until a map's listener has been sent more updates than it had `received`."""
@@ -96,12 +147,9 @@ class MapMerger:
         if self._unsaved:
             changed, self._unsaved = await trio.to_thread.run_sync(store.apply, self._unsaved), []
             for name in changed.keys() & self._listeners:
-                self._publish(name, changed[name])
+                self._notify(name, partial(self._listeners[name], changed[name]))
 
-    def _publish(self, name: str, keys: Contents) -> None:
-        contents = self._contents[name]
-        if changed := {key: versions for key, versions in keys.items() if versions != contents.get(key, ())}:
-            contents.update(changed)
-            self._host.calls.notify(partial(self._listeners[name], changed))
-            self._updates[name] += 1
-            self._waiting.unpark_all()
+    def _notify(self, name: str, update: Callable[[], None]) -> None:
+        self._host.calls.notify(update)
+        self._updates[name] += 1
+        self._waiting.unpark_all()

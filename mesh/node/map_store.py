@@ -72,6 +72,12 @@ class MapStore:
     def close(self) -> None:
         self._file.close()
 
+    def reset(self) -> None:
+        """Start again with an empty file."""
+        self.close()
+        self._discard()
+        self._open()
+
     def _discard(self) -> None:
         for suffix in ("-wal", "-shm", ""):
             Path(f"{self._path}{suffix}").unlink(missing_ok=True)

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Awaitable, Callable, ItemsView, Iterator, Mapping, ValuesView
+from collections.abc import AsyncIterator, Awaitable, Callable, ItemsView, Iterable, Iterator, Mapping, ValuesView
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 from weakref import WeakSet
 
 from mesh.core.kinds import MAP_KIND
 from mesh.node.calls import Calls
-from mesh.node.map_merger import MapMerger
+from mesh.node.map_merger import MapMerger, PendingWrite
 from mesh.node.map_store import Contents
 from mesh.node.map_writes import check_name, encode_value
 
@@ -36,12 +38,14 @@ class MapValue:
 class Map(Mapping[str, Any]):
     """A map from text to JSON values that all members share; open it with `Node.map`.
 
-    Read it like a dict. It is in memory, and changes only while the event loop runs other tasks. Each read returns a
-    new copy of the value, and iteration goes over a snapshot, sorted by key.
+    Read it like a dict. It is in memory, and others change it only while the event loop runs other tasks. Each read
+    returns a new copy of the value, and iteration goes over a snapshot, sorted by key.
 
-    A write replaces the values that its node had. Among concurrent writes, every node picks the same winner: that with
-    the highest logical clock, which counts the writes to the key, and then the latest. If a write is retracted, those
-    of other members stay, and what only it had replaced comes back.
+    A write replaces the versions that could be read when it began. From then on, reads show it, before it is stored; if
+    it fails, it is taken back. So a task that reads and writes a key with no `await` in between overwrites no edit.
+
+    Among concurrent writes, every node picks the same winner: that with the most writes to the key behind it, and then
+    the latest. If a write is retracted, those of other members stay, and what only it had replaced comes back.
 
     Attributes:
         KIND: The kind of the entries that maps write. Their body is a JSON object with ``map``, ``key`` and ``value``,
@@ -53,6 +57,8 @@ class Map(Mapping[str, Any]):
     def __init__(self, name: str, merger: MapMerger, calls: Calls) -> None:
         self._name, self._merger, self._calls = name, merger, calls
         self._contents: Contents = {}
+        self._pending: dict[str, PendingWrite] = {}
+        """The newest unfinished write of a key. It hides the stored versions, including any that arrive meanwhile."""
         self._winners: dict[str, str] = {}
         self._updates = 0
         self._subscribers = WeakSet[_Changes]()
@@ -79,13 +85,19 @@ class Map(Mapping[str, Any]):
 
     def versions(self, key: str) -> list[MapValue]:
         """Return a key's concurrent writes, with the winner first. Writing the key again resolves them."""
-        return [
-            MapValue(version.author, version.time_ms, json.loads(version.value or "null"), version.value is None)
-            for version in self._contents.get(key, ())
-        ]
+        if write := self._pending.get(key):
+            return [_decode(self._merger.author, write.time_ms, write.value)]
+        return [_decode(version.author, version.time_ms, version.value) for version in self._contents.get(key, ())]
+
+    def conflicts(self) -> list[str]:
+        """Return the sorted keys with several :meth:`versions`, also if a deletion won, unless all are deletions."""
+        contested = (key for key, versions in self._contents.items() if len(versions) > 1)
+        return sorted(key for key in contested if key not in self._pending and self._has_stored_value(key))
 
     async def set(self, key: str, value: object) -> None:
         """Set a key. This is as durable as `Node.append`, and can raise its errors.
+
+        Once it has begun, a cancellation waits for it. If it fails, so do the pending writes that replace it.
 
         Args:
             key: At most 256 bytes.
@@ -96,12 +108,16 @@ class Map(Mapping[str, Any]):
             ValueError: `key` or `value` is too large, or has a number that is not finite.
         """
         check_name(key, "a key")
-        await self._calls.run(self._merger.write, self._name, key, encode_value(value))
+        await self._write(key, encode_value(value))
 
     async def delete(self, key: str) -> None:
         """Delete a key. If this node knows no value for it, nothing is written."""
         check_name(key, "a key")
-        await self._calls.run(self._merger.write, self._name, key, None)
+        if key in self._pending or self._has_stored_value(key):
+            await self._write(key, None)
+        else:
+            self._calls.require_open()
+            await self._calls.checkpoint()
 
     def changes(self) -> AsyncIterator[str]:
         """Iterate for ever over the keys whose :meth:`versions` change after this call, here or elsewhere.
@@ -119,16 +135,49 @@ class Map(Mapping[str, Any]):
     async def _open(self) -> None:
         await self._calls.run(self._merger.open, self._name, self._update)
 
-    def _update(self, changed: Contents) -> None:
-        self._updates += 1
+    def _has_stored_value(self, key: str) -> bool:
+        return any(version.value is not None for version in self._contents.get(key, ()))
+
+    async def _write(self, key: str, value: str | None) -> None:
+        await self._calls.checkpoint_if_cancelled()  # No other task runs between the caller's read and this write.
+        seen = self._pending.get(key) or self._contents.get(key, ())
+        write = self._pending[key] = PendingWrite(self._name, key, value, time.time_ns() // 1_000_000)
+        self._refresh(key)
+        try:
+            await self._calls.run(self._merger.write, write, seen, partial(self._end_write, write))
+        finally:
+            if self._pending.get(key) is write:  # The node is closed.
+                del self._pending[key]
+                self._refresh(key)
+
+    def _end_write(self, write: PendingWrite, has_failed: bool) -> None:
+        if has_failed or self._pending.get(write.key) is write:
+            self._pending.pop(write.key, None)
+        self._publish([write.key])
+
+    def _update(self, stored: Contents) -> None:
+        changed = {key: versions for key, versions in stored.items() if versions != self._contents.get(key, ())}
         self._contents.update(changed)
-        for key, versions in changed.items():
-            if versions and versions[0].value is not None:
-                self._winners[key] = versions[0].value
-            else:
-                self._winners.pop(key, None)
+        self._publish(key for key in changed if key not in self._pending)
+
+    def _publish(self, keys: Iterable[str]) -> None:
+        self._updates += 1
+        changed = dict.fromkeys(keys)
+        for key in changed:
+            self._refresh(key)
         for subscriber in self._subscribers:
-            subscriber.pending.update(dict.fromkeys(changed))
+            subscriber.pending.update(changed)
+
+    def _refresh(self, key: str) -> None:
+        winner = self._pending.get(key) or next(iter(self._contents.get(key, ())), None)
+        if winner is not None and winner.value is not None:
+            self._winners[key] = winner.value
+        else:
+            self._winners.pop(key, None)
+
+
+def _decode(author: str, time_ms: int, value: str | None) -> MapValue:
+    return MapValue(author, time_ms, json.loads(value or "null"), value is None)
 
 
 class _Changes(AsyncIterator[str]):

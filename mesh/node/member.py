@@ -59,7 +59,7 @@ class Node:
         return sorted(peer.name for peer in self._host.node.links.copy().values())
 
     def status(self) -> Status:
-        """Return the node's peers, errors, unconfirmed entries and quota, without waiting for the disk or network."""
+        """Return the peers, errors, gaps, unconfirmed entries and quota, without waiting for the disk or network."""
         return self._host.calls.run_sync(read_status, self._host)
 
     async def append(self, kind: int, body: bytes) -> Entry:
@@ -147,9 +147,10 @@ class Node:
 
         Args:
             name: The destination. Progress is saved under this name; a new one starts from the beginning.
-            send: Returns once the receiver has stored the batch durably. If it raises an exception, the batch is sent
-                again after 0.5 to 30 s, and the status shows the error. Give it a timeout.
-            batch_size: The most events in one batch, up to 10,000. A batch is not delayed in order to fill it.
+            send: Returns once the receiver has stored the batch durably. If it raises an exception, the events are
+                sent again after 0.5 to 30 s, and the status shows the error. None is skipped. Give it a timeout.
+            batch_size: The most events in one batch, up to 10,000. The limit halves after each failure, and recovers
+                with each success. A batch is not delayed in order to fill it.
             follow: If False, return once the entries that this node has now are sent.
 
         Raises:
@@ -170,6 +171,7 @@ class Node:
 
         The files are encrypted, and several nodes may use the folder at once. Damaged files are reported, and replaced
         if this node has their entries. Other files are left alone. On return, both sides would survive a power cut.
+        `Status.gaps` shows whether files were missing.
 
         Args:
             folder: It is created if necessary, but its parent must exist.

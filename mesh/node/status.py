@@ -1,13 +1,14 @@
-"""A snapshot of a node's peers, errors and quota."""
+"""A snapshot of a node's peers, errors, gaps and quota."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import trio
 
 from mesh.limits import QUOTA_WARN_SHARE
+from mesh.node.gaps import Gap
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
 from mesh.shell.system.alerts import ALERTS_PER_SOURCE_MAX
@@ -44,6 +45,8 @@ class Status:
         runs_used: This member's logs that are stored here: one for each run that appended.
         runs_allowed: The quota for that number.
         revoked: This node has stored its member's revocation. A node that is cut off cannot know of one.
+        gaps: Every log that is known to be incomplete here; `errors` summarises them. Nothing shows that a member's
+            newest entries are missing, unless a revocation keeps them.
     """
 
     peers: tuple[PeerStatus, ...]
@@ -54,26 +57,31 @@ class Status:
     runs_used: int
     runs_allowed: int
     revoked: bool
+    gaps: tuple[Gap, ...] = ()
 
 
 def read_status(host: IndexHost) -> Status:
     host.calls.require_open()
-    usage = host.usage(APPLICATION_LANE)
+    usage, gaps = host.usage(APPLICATION_LANE), host.gaps.find()
     links = sorted(host.node.status(trio.current_time()).peers, key=lambda link: link.peer.name)
     return Status(
         peers=tuple(PeerStatus(link.peer.name, link.in_step and not link.we_lack.entries) for link in links),
-        errors=_current_errors(host),
+        errors=_current_errors(host, gaps),
         unconfirmed=host.confirmations.count_unconfirmed(),
         bytes_used=usage.size_bytes,
         bytes_allowed=usage.quota.size_bytes,
         runs_used=len(usage.used_logs),
         runs_allowed=usage.quota.logs,
         revoked=host.is_revoked,
+        gaps=gaps,
     )
 
 
-def _current_errors(host: IndexHost) -> dict[str, str]:
+def _current_errors(host: IndexHost, gaps: Sequence[Gap]) -> dict[str, str]:
     errors = host.errors.by_source
+    if gaps:
+        authors = ", ".join(dict.fromkeys(gap.author or "a revoked member" for gap in gaps))
+        errors["gaps"] = f"entries of {authors} are missing; sync with a peer, or copy the whole folder again"
     for alert in host.alerts.current():
         errors[alert.code] = "; ".join(filter(None, (errors.get(alert.code), alert.text, alert.todo)))
     usages = (usage for usage in host.node.quotas.all() if usage.device.serial not in host.node.revocations)

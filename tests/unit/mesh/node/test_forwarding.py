@@ -227,3 +227,75 @@ async def test_unconfirmed_batch_is_retracted_although_the_node_has_lost_its_log
         await mesh.authority.revoke("b", a)
         await receiver.drain(a)
     assert (receiver.entries, len(receiver.batches)) == (set(), 2)
+
+
+async def test_batches_shrink_to_the_receivers_limit_and_grow_again(mesh):
+    receiver, limits = Receiver(), [3] * 10
+
+    async def send(batch):
+        if limits and len(batch) > limits.pop():
+            raise OSError("too large")
+        await receiver.send(batch)
+
+    async with mesh.open("a") as a:
+        entries = await write(a, 60)
+        await a.forward("erp", send, batch_size=8, follow=False)
+    sizes = list(map(len, receiver.batches))
+    assert (sizes[0], max(sizes), sum(receiver.batches, [])) == (2, 8, entries)  # noqa: RUF017
+
+
+async def test_entry_that_is_always_refused_is_named_and_not_skipped(mesh):
+    receiver, errors = Receiver(), []
+
+    async def send(batch):
+        if entries[2] in batch and len(errors) < 12:
+            errors.append(a.status().errors.get("forwarding to erp"))
+            raise OSError("status 422")
+        await receiver.send(batch)
+
+    async with mesh.open("a") as a:
+        entries = await write(a, 5)
+        await a.forward("erp", send, follow=False)
+    assert errors[-1].startswith(f"cannot send entry 3 of a's log {entries[2].log_id.hex()}")
+    assert [entry for batch in receiver.batches for entry in batch] == entries
+
+
+def restore_all_but_the_progress(tmp_path):
+    for path in (tmp_path / "a").glob("forward-*"):
+        shutil.copy(path, tmp_path / "backup")
+
+
+async def test_progress_that_is_ahead_of_restored_logs_is_reported_and_skips_nothing(mesh, tmp_path):
+    receiver = Receiver()
+    shutil.copytree(tmp_path / "a", tmp_path / "backup")
+    async with mesh.open("a") as a:
+        lost = await write(a, 2)
+        await receiver.drain(a)
+    restore_all_but_the_progress(tmp_path)
+    async with mesh.open("backup") as a:
+        new = await write(a, 1)
+        await receiver.drain(a)
+        assert lost[0].log_id.hex() in a.status().errors["forwarded to erp"]
+    assert receiver.batches == [lost, new]
+
+
+async def test_correction_that_is_ahead_of_restored_logs_is_made_again(mesh, tmp_path):
+    receiver = Receiver()
+    async with mesh.open("b") as b, mesh.open("c") as c:
+        entries = await write(c, 1)
+        async with mesh.open("a") as a:
+            await carry(c, a)
+        shutil.copytree(tmp_path / "a", tmp_path / "backup")
+        await carry(c, b)
+        await mesh.authority.revoke("c", b)
+        async with mesh.open("a") as a:
+            await carry(b, a)
+            await receiver.drain(a)
+        restore_all_but_the_progress(tmp_path)
+        async with mesh.open("backup") as a:
+            await receiver.drain(a)
+            await write(c, 1)
+            await c.forward("erp", receiver.send, follow=False)
+            await carry(b, a)
+            await receiver.drain(a)
+    assert receiver.entries == set(entries)

@@ -5,8 +5,9 @@ import shutil
 
 import pytest
 import trio
+import trio.testing
 
-from mesh.errors import StorageError
+from mesh.errors import LocalError, StorageError
 from mesh.node import Entry, Map, map_store
 from mesh.node.map_writes import CLOCK_MAX
 from mesh.node.member import host_of
@@ -82,7 +83,9 @@ async def test_concurrent_writes_are_listed_until_one_replaces_them(mesh):
         await carry(a, b)
         assert "k" not in there
         assert [(one.author, one.is_deleted) for one in there.versions("k")] == [("a", True), ("b", False)]
+        assert there.conflicts() == ["k"]
         await there.set("k", "resolved")
+        assert there.conflicts() == []
         await carry(b, a)
         assert values(here, "k") == ["resolved"]
 
@@ -209,3 +212,135 @@ async def test_write_after_a_restore_is_concurrent_with_the_forgotten_one(mesh, 
                 await (await a.map("m")).set("k", directory)
                 await carry(a, b)
         assert sorted(values(await b.map("m"), "k")) == ["a", "backup"]
+
+
+def hold_appends(node, monkeypatch, error=None):
+    """Make the next append wait for the returned event, and then raise `error`, if any."""
+    appender, release = host_of(node).appender, trio.Event()
+
+    async def append(*arguments):
+        monkeypatch.undo()
+        await release.wait()
+        if error:
+            raise error
+        return await appender.append(*arguments)
+
+    monkeypatch.setattr(appender, "append", append)
+    return release
+
+
+async def test_concurrent_deletions_are_no_conflict(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        for node in (a, b):
+            board = await node.map("m")
+            await board.set("k", 1)
+            await board.delete("k")
+        await carry(a, b)
+        assert (len(board.versions("k")), board.conflicts()) == (2, [])
+
+
+async def test_concurrent_tasks_read_each_others_pending_writes(mesh):
+    async def take():
+        await stock.set("tents", stock["tents"] - 1)
+
+    async with mesh.open("a") as a:
+        stock = await a.map("m")
+        await stock.set("tents", 10)
+        async with trio.open_nursery() as nursery:
+            for _ in range(10):
+                nursery.start_soon(take)
+        assert values(stock, "tents") == [0]
+
+
+async def test_value_that_arrives_during_pending_writes_is_not_replaced(mesh, monkeypatch):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        board = await a.map("m")
+        await (await b.map("m")).set("k", "unseen")
+        release = hold_appends(a, monkeypatch)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(board.set, "k", "first")
+            await trio.testing.wait_all_tasks_blocked()
+            await carry(b, a)
+            assert values(board, "k") == ["first"]
+            release.set()
+            await board.set("k", "second")
+        assert values(board, "k") == ["second", "unseen"]
+
+
+async def test_failed_write_is_taken_back_with_those_that_built_on_it_and_followers_are_told(mesh, monkeypatch):
+    async def take():
+        with pytest.raises(LocalError, match="quota"):
+            await stock.set("tents", stock["tents"] - 1)
+        assert stock == {"tents": 10}
+
+    async with mesh.open("a") as a:
+        stock = await a.map("m")
+        await stock.set("tents", 10)
+        changes, release = stock.changes(), hold_appends(a, monkeypatch, LocalError("no quota"))
+        with trio.fail_after(DEADLINE_S):
+            async with trio.open_nursery() as nursery:
+                for _ in range(3):
+                    nursery.start_soon(take)
+                await trio.testing.wait_all_tasks_blocked()
+                assert stock == {"tents": 7}
+                release.set()
+                assert (await anext(changes), stock) == ("tents", {"tents": 10})
+        assert len([event async for event in a.read()]) == 1
+    with pytest.raises(trio.ClosedResourceError):
+        await stock.set("tents", 0)
+    assert stock == {"tents": 10}
+
+
+async def test_write_is_cancelled_only_before_others_can_read_it(mesh, monkeypatch):
+    async with mesh.open("a") as a:
+        board, release = await a.map("m"), hold_appends(a, monkeypatch)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(board.set, "visible", 1)
+            await trio.testing.wait_all_tasks_blocked()
+            nursery.cancel_scope.cancel()
+            release.set()
+            await board.set("too late", 1)
+        assert (board, len([event async for event in a.read()])) == ({"visible": 1}, 1)
+
+
+async def test_cancelled_node_ends_its_pending_writes(mesh, monkeypatch):
+    async def write(number):
+        with pytest.raises(trio.ClosedResourceError):
+            await board.set("k", number)
+
+    async with trio.open_nursery() as nursery:
+        with trio.CancelScope() as scope:
+            async with mesh.open("a") as a:
+                board = await a.map("m")
+                hold_appends(a, monkeypatch)
+                for number in range(10):
+                    nursery.start_soon(write, number)
+                await trio.testing.wait_all_tasks_blocked()
+                scope.cancel()
+    assert board == {}
+
+
+@pytest.mark.parametrize("lost", ["entry", "branch", "fork"])
+async def test_file_that_is_ahead_of_restored_logs_is_rebuilt(mesh, tmp_path, lost):
+    backup = shutil.copytree(tmp_path / "b", tmp_path / "backup")
+    async with mesh.open("a") as a, mesh.open("b") as b, mesh.open("backup") as restored:
+        board = await a.map("m")
+        await board.set("tents", 40)
+        await carry(a, restored)
+        await board.set("tents", 12)
+        await carry(a, b)
+        _, second = [event async for event in b.read()]
+        if lost == "fork":
+            await carry(a, restored)
+            await forge(b, tmp_path / "a", second, b"other")
+            await host_of(b).wait_for_comparisons()
+        elif lost == "branch":
+            async with mesh.open("c") as c:
+                await carry(a, c)
+                await forge(c, tmp_path / "a", second, b"other")
+                await host_of(c).wait_for_comparisons()
+                await carry(c, restored, lambda batches: [one for one in batches if one.run.fields[0][6] == b"other"])
+        ahead = dict(await b.map("m"))
+    shutil.copy(tmp_path / "b" / "maps.db", backup)
+    async with mesh.open("backup") as restored:
+        assert await restored.map("m") == {"tents": 12 if lost == "fork" else 40} != ahead
