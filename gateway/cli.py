@@ -16,10 +16,10 @@ from gateway.backends.dead_letters import read_dead_letters
 from gateway.backends.local_ledger import local_ledger_files
 from gateway.backends.progress import read_clocks
 from gateway.backends.secret import format_secret, read_secrets
-from gateway.forwarding.plan import GatewayPlan, UpstreamPlan, plan_gateway
+from gateway.forwarding.plan import GatewayPlan, plan_gateway
 from gateway.forwarding.service import forward, report_status
 from gateway.settlement.options import ledger_options
-from gateway.upstreams.addresses import display_name, parse_upstreams
+from gateway.upstreams.addresses import AnyAddress, display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
 from mesh.commands.output import echo
 from mesh.core.kinds import Role
@@ -52,6 +52,7 @@ def run(options: ProgramOptions, ledger_listen: Endpoint | None, shop_port: int 
 
     Unless --upstream names a settlement service, a device that also has the role settlement runs the ledger itself. Any
     other gateway takes the ledger's address from the venue configuration, or else finds it on the local network.
+    It stands by while a better-ranked gateway of its site has a working uplink.
     """
     plan = plan_gateway(options, read_device_certificates(options.directory)[1].roles, ledger_listen)
     if after_restore and plan.ledger is None:
@@ -73,11 +74,11 @@ async def _run_gateway(plan: GatewayPlan, shop_port: int | None, after_restore: 
 
     async with run_own_ledger(program, plan, shop_port, new_epoch=after_restore) as ledger:
         program.emit_ready(ledger=str(ledger))
-        await _serve_commands(program, replace(plan.upstreams, addresses=[ledger, *plan.upstreams.addresses]))
+        await _serve_commands(program, [ledger, *plan.upstreams])
 
 
-async def _serve_commands(program: Program, plan: UpstreamPlan) -> None:
-    async with forward(program, plan) as upstreams:
+async def _serve_commands(program: Program, addresses: list[AnyAddress]) -> None:
+    async with forward(program, addresses) as upstreams:
         async for line in program.typed:
             match line.split():
                 case ["status"]:

@@ -4,7 +4,6 @@ The ledger lists the logs that changed, so the work follows new entries and not 
 durable: the device's own frontier says where each log resumes.
 
 * Logs are requested in the mesh's order (:mod:`mesh.replication.priority`).
-* A request is sized to take about a second, the time that an idle uplink would sleep.
 * What the node would refuse, because of a quota or a quarantine, is not requested until it would accept it.
 * A head that is still missing after its transfer is retried with unlimited backoff, so it neither loops nor is lost.
 """
@@ -17,12 +16,10 @@ from typing import Final
 
 from gateway.download_api import RANGES_PER_DOWNLOAD_MAX, SMALL_ENTRY_BYTES, DownloadRequest, LogChange, WantedRange
 from mesh.core.entry import Position
-from mesh.limits import BATCH_BYTES_MAX, BRANCHES_PER_LOG_MAX, LOCATOR_IDS_MAX, UPSTREAM_POLL_S
+from mesh.limits import BATCH_BYTES_MAX, BRANCHES_PER_LOG_MAX, LOCATOR_IDS_MAX
 from mesh.replication.node import Node
 from mesh.replication.priority import LIVE_ENTRIES_MAX, Priority, priority_of, transfer_rank
 
-DOWNLOAD_BYTES_MIN: Final = 8 * 1024
-"""The initial and minimum size of a download: one second at 64 kbit/s."""
 _RETRY_S: Final = 2.0
 
 
@@ -50,7 +47,6 @@ class DownloadPlanner:
         self._node, self._frontier, self.metered = node, node.frontier, metered
         self._wanted: dict[bytes, _WantedLog] = {}
         self._listed = 0
-        self.bytes_wanted = DOWNLOAD_BYTES_MIN
 
     def forget(self) -> None:
         """Drop the plan, because the ledger may have been rolled back."""
@@ -71,10 +67,11 @@ class DownloadPlanner:
             advanced = (transfer.received for head, transfer in earlier.items() if head not in heads)
             wanted.transfers = {head: earlier.get(head) or _Transfer(next(advanced, None)) for head in heads}
 
-    def next_request(self, now: float, *, control_only: bool = False) -> DownloadRequest | None:
+    def next_request(self, now: float, bytes_wanted: int, *, control_only: bool = False) -> DownloadRequest | None:
         """Return the most urgent ranges that are due, at most one for each log."""
         ranges: list[WantedRange] = []
-        room = self.bytes_wanted // SMALL_ENTRY_BYTES
+        bytes_wanted = min(bytes_wanted, BATCH_BYTES_MAX)
+        room = bytes_wanted // SMALL_ENTRY_BYTES
         for wanted in sorted(self._wanted.values(), key=self._urgency):
             is_full = room <= 0 or len(ranges) == RANGES_PER_DOWNLOAD_MAX
             if is_full or (control_only and self._priority(wanted.change) is not Priority.CONTROL):
@@ -82,7 +79,7 @@ class DownloadPlanner:
             if due := [head for head in self._fetchable(wanted) if wanted.transfers[head].retry_at <= now]:
                 ranges.append(self._range(wanted, due[0]))
                 room -= due[0].seq + 1 - ranges[-1].likely_first_seq
-        return DownloadRequest(self.bytes_wanted, ranges) if ranges else None
+        return DownloadRequest(bytes_wanted, ranges) if ranges else None
 
     def on_received(self, wanted: WantedRange, tip: Position | None, now: float) -> None:
         """Record the last entry of the batch that answered a range, or None if there was no valid batch."""
@@ -95,13 +92,6 @@ class DownloadPlanner:
         else:
             transfer.received, transfer.retry_at = None, now + _RETRY_S * 4**transfer.attempts
             transfer.attempts += 1
-
-    def took(self, received_bytes: int, seconds: float) -> None:
-        """Adapt the size to a response's round-trip time, which is infinite if it was lost."""
-        if seconds > 2 * UPSTREAM_POLL_S:
-            self.bytes_wanted = max(DOWNLOAD_BYTES_MIN, int(self.bytes_wanted * UPSTREAM_POLL_S / seconds))
-        elif seconds < UPSTREAM_POLL_S and 2 * received_bytes >= self.bytes_wanted:
-            self.bytes_wanted = min(BATCH_BYTES_MAX, 2 * self.bytes_wanted)
 
     def is_behind(self, log_id: bytes) -> bool:
         """True if the ledger is ahead in this log, and its download has met no fork and no failure."""

@@ -18,6 +18,7 @@ lost cursor only causes a resend, and several gateways may upload the same entri
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
@@ -35,8 +36,13 @@ _FAILOVER_S = 60.0
 _FAILOVER_RETRY_S = 2.0
 _RETRIES_AT_FULL_RATE = 16
 _RETRY_SLOWDOWN_MAX = 20
-_INITIAL_UPLOAD_BYTES = 16 * 1024
-"""The initial and minimum upload size: four seconds at 32 kbit/s."""
+_REQUEST_BYTES_MIN = 8 * 1024
+"""The initial and minimum size of a request: two seconds at 32 kbit/s."""
+_GROWTH = 4
+_PATIENCE = 2.5
+_LATENCY_S_MAX = 2.0
+ACK_BYTES = 700
+"""The typical size of an individual acknowledgement."""
 _TYPICAL_ENTRY_BYTES = limits.BATCH_BYTES_MAX // limits.BATCH_ENTRIES_MAX
 
 
@@ -100,26 +106,41 @@ class _RefusedLog:
 
 
 class UploadPacer:
-    """Adapts the upload size, `bytes_wanted`, by multiplicative increase and decrease.
+    """Sizes the requests of both directions, `bytes_wanted`, to take about a second, so that nothing waits for long.
 
     Only transfer time is measured: a slow service processes a few large uploads faster than many small ones.
     """
 
     def __init__(self) -> None:
-        self.bytes_wanted = _INITIAL_UPLOAD_BYTES
+        self.bytes_wanted = _REQUEST_BYTES_MIN
+        self.latency_s = 0.0
+        """The duration of the last request that transferred next to nothing."""
+        self._busy_s = 0.0
 
-    def took(self, sent_bytes: int, seconds: float) -> None:
-        """Record an upload's round-trip time. Only a full upload can increase the size."""
-        if seconds > 2 * limits.UPSTREAM_QUICK_S:
-            self.lost()
-        elif seconds < limits.UPSTREAM_QUICK_S and sent_bytes >= self.bytes_wanted:
-            self.bytes_wanted = min(2 * self.bytes_wanted, limits.UPSTREAM_BATCH_BYTES_MAX)
-            if seconds * limits.UPSTREAM_BATCH_BYTES_MIN < limits.UPSTREAM_QUICK_S * sent_bytes:
-                self.bytes_wanted = max(self.bytes_wanted, limits.UPSTREAM_BATCH_BYTES_MIN)
+    @property
+    def _target_s(self) -> float:
+        return limits.UPSTREAM_POLL_S + min(self.latency_s, _LATENCY_S_MAX)
+
+    def took(self, sent_bytes: int, seconds: float, busy_s: float = 0.0) -> None:
+        """Record a request's duration, of which the service worked `busy_s`. Only a large one can increase the size."""
+        self._busy_s = busy_s
+        fitting = int(sent_bytes * self._target_s / max(seconds - busy_s, 0.001))
+        if fitting < sent_bytes or 2 * sent_bytes >= self.bytes_wanted:
+            largest = min(_GROWTH * self.bytes_wanted, limits.UPSTREAM_BATCH_BYTES_MAX)
+            self.bytes_wanted = max(_REQUEST_BYTES_MIN, min(fitting, largest))
+
+    def rest(self) -> None:
+        """Shrink after a round that left nothing to do. The link may have changed by the next backlog."""
+        self.bytes_wanted = max(self.bytes_wanted // 2, _REQUEST_BYTES_MIN)
 
     def lost(self) -> None:
-        """Halve the size after an upload that got no response."""
-        self.bytes_wanted = max(self.bytes_wanted // 2, _INITIAL_UPLOAD_BYTES)
+        """Begin again after a request that got no response."""
+        self.bytes_wanted = _REQUEST_BYTES_MIN
+
+    def patience_s(self, size_bytes: int) -> float:
+        """Return the time after which to abandon a request. That cannot help one of about the minimum size."""
+        is_small = min(size_bytes, self.bytes_wanted) <= 1.5 * _REQUEST_BYTES_MIN
+        return math.inf if is_small else _PATIENCE * self._target_s + (_GROWTH + 1) * self._busy_s
 
 
 class Upload:
@@ -131,6 +152,8 @@ class Upload:
         self.sent: list[SentBatch] = []
         self._wanted = bytes_wanted
         self._max = bytes_max
+        self.ack_bytes = 0
+        """The expected size of the acknowledgements in the response, which take time too."""
         self._free_bytes = bytes_max - _UPLOAD_OVERHEAD_BYTES
 
     @property
@@ -141,7 +164,7 @@ class Upload:
     @property
     def is_full(self) -> bool:
         """True if the target size is reached, or a batch of maximum size would no longer fit."""
-        return self.size_bytes >= self._wanted or self.room_bytes < limits.BATCH_BYTES_MAX
+        return self.size_bytes + self.ack_bytes >= self._wanted or self.room_bytes < limits.BATCH_BYTES_MAX
 
     @property
     def room_bytes(self) -> int:

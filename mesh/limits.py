@@ -218,9 +218,8 @@ CHECKS_PER_LOG_MAX: Final = 4096
 UPSTREAM_BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
 """Body of an upload to the settlement service, or of any response from it."""
 UPSTREAM_BATCH_BYTES_MIN: Final = BATCH_BYTES_MAX
-"""Size of a gateway's first upload. Later ones adapt to the measured throughput."""
+"""Unused, like `UPSTREAM_QUICK_S`, and kept as a public name: see `gateway.forward.UploadPacer`."""
 UPSTREAM_QUICK_S: Final = 5.0
-"""A full upload within this time doubles the next one's size. Short, because online checks queue behind uploads."""
 UPSTREAM_RUNS_PER_BATCH_MAX: Final = 4096
 REFUSAL_CHARS_MAX: Final = 400
 """The service's reason for refusing a batch."""
@@ -261,6 +260,10 @@ ACK_DELAY_S_MAX: Final = 5.0
 """Time that a gateway waits for an acknowledgement to be fully verified before publishing it anyway."""
 UPSTREAM_POLL_S: Final = 1.0
 """Interval at which a gateway looks for new local entries and acknowledgements."""
+UPSTREAM_IDLE_S: Final = 25
+"""Interval at which an idle uplink exchanges heartbeats with the ledger."""
+UPSTREAM_WAIT_S: Final = 40
+"""Duration of a long poll. Proxies commonly close a connection after 50 s of silence."""
 
 # --- Fiscal API ---------------------------------------------------------------------------------------------------
 FISCAL_MARK_BYTES_MAX: Final = 8 * 1024

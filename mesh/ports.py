@@ -202,11 +202,15 @@ class UpstreamHealth(Protocol):
     @property
     def omitted(self) -> int: ...
 
+    @property
+    def standby(self) -> str | None: ...
+
 
 class Uplink(Protocol):
-    """A device's own connection to a settlement service."""
+    """A device's own connection to the ledger."""
 
-    reached: bool
+    @property
+    def reached(self) -> bool: ...
 
     def remaining(self) -> int:
         """Return how many local entries, other than telemetry, the service is not known to store."""

@@ -1,1 +1,1 @@
-"""The tasks that forward a device's logs. Start with `sender` (one upstream), then `manager` (all of them)."""
+"""The tasks that forward a device's logs. Start with `sender` (one upstream), then `uplink` and `manager`."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from gateway.backends.credentials import read_credentials
-from gateway.forwarding.plan import LedgerSource, UpstreamPlan, plan_upstreams
+from gateway.forwarding.plan import runs_ledger
 from gateway.upstreams.addresses import (
     BACKEND_ONLY_PROBLEM,
     BACKEND_ONLY_REMEDY,
@@ -20,6 +20,7 @@ from gateway.upstreams.addresses import (
 )
 from gateway.upstreams.postgres import PostgresAddress
 from gateway.upstreams.proxy import find_variable, is_excluded, is_local, select_proxy
+from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
@@ -37,12 +38,13 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
         addresses = parse_upstreams(configured)
         _check_credentials(addresses, device.directory)
         running = _running_upstreams(device)
-        plan = _plan(device, [status["upstream"] for status in running] or configured)
-        addresses = plan.addresses
+        addresses = parse_upstreams(one["upstream"] for one in running if "://" in one["upstream"]) or addresses
         names = ", ".join(map(_describe_route, addresses))
     except LocalError as error:
         return [from_error(_NAME, error)]
-    ledger = [*_describe_ledger(plan), *_describe_downloads(device, running)]
+    config = device.stored.config if isinstance(device.stored, StoreSummary) else None
+    source = _describe_ledger(device, addresses, None if config is None else config.ledger)
+    ledger = [*source, *_describe_running(device, running)]
     if not addresses:
         return ledger
     if any(isinstance(address, PostgresAddress) for address in addresses) and find_spec("psycopg") is None:
@@ -54,7 +56,7 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
                 "pip install 'tapmesh[postgres]'",
             )
         ]
-    if is_backend_only(addresses) and plan.source not in {LedgerSource.OWN, LedgerSource.CONFIGURATION}:
+    if is_backend_only(addresses) and not any(one.severity is Severity.GOOD for one in source):
         return [Diagnosis(_NAME, Severity.REMARK, f"forwards to {names}; {BACKEND_ONLY_PROBLEM}", BACKEND_ONLY_REMEDY)]
     if _is_http_proxy_ignored(addresses):
         text = f"forwards to {names}, without a proxy: HTTP_PROXY does not apply to https"
@@ -62,36 +64,41 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
     return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {names}"), *ledger]
 
 
-def _plan(device: ExaminedDevice, urls: list[str]) -> UpstreamPlan:
-    settings, stored = device.settings, device.stored
-    mdns = isinstance(settings, LocalError) or not (settings.is_off("mdns") or settings.is_off("network"))
-    roles = [role for role in Role if device.has_role(role)]
-    return plan_upstreams(urls, roles, stored.config if isinstance(stored, StoreSummary) else None, mdns=mdns)
+def _describe_ledger(device: ExaminedDevice, addresses: list[AnyAddress], configured: str | None) -> list[Diagnosis]:
+    """Describe where the ledger's address comes from, unless that is the `upstream` setting."""
+    settings, remedy = device.settings, "run 'tapmesh venue edit --ledger URL' at the office"
+    off = {
+        key for key in ("uplink", "mdns", "network") if not isinstance(settings, LocalError) and settings.is_off(key)
+    }
+    is_gateway = device.has_role(Role.GATEWAY)
+    if any(isinstance(address, SettlementAddress) for address in addresses):
+        return []
+    if runs_ledger(addresses, [role for role in Role if device.has_role(role)]):
+        return [Diagnosis(_NAME, Severity.GOOD, "runs the ledger itself")]
+    if "uplink" in off:
+        return [Diagnosis(_NAME, Severity.GOOD, "the uplink is switched off: other devices forward its sales")]
+    if configured and (is_gateway or "network" not in off):
+        return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {configured}, from the venue configuration")]
+    if is_gateway and not off:
+        todo = f"if the ledger is elsewhere, {remedy}"
+        return [Diagnosis(_NAME, Severity.REMARK, "searches this network for the ledger", todo)]
+    text = "has no address for the ledger, and mDNS is off: no sale will be settled"
+    return [Diagnosis(_NAME, Severity.REMARK, text, remedy)] if is_gateway else []
 
 
-def _describe_ledger(plan: UpstreamPlan) -> list[Diagnosis]:
-    match plan.source:
-        case LedgerSource.SETTINGS:
-            return []
-        case LedgerSource.OWN:
-            return [Diagnosis(_NAME, Severity.GOOD, "runs the ledger itself")]
-        case LedgerSource.CONFIGURATION:
-            return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {plan.configured}, from the venue configuration")]
-        case LedgerSource.MDNS:
-            todo = "if the ledger is elsewhere, run 'tapmesh venue edit --ledger URL' at the office"
-            return [Diagnosis(_NAME, Severity.REMARK, "searches this network for the ledger", todo)]
-        case LedgerSource.NONE:
-            text = "has no address for the ledger, and mDNS is off: no sale will be settled"
-            return [Diagnosis(_NAME, Severity.REMARK, text, "run 'tapmesh venue edit --ledger URL' at the office")]
-
-
-def _describe_downloads(device: ExaminedDevice, running: list[dict[str, Any]]) -> Iterator[Diagnosis]:
+def _describe_running(device: ExaminedDevice, running: list[dict[str, Any]]) -> Iterator[Diagnosis]:
     settings = device.settings
     is_metered = not isinstance(settings, LocalError) and settings.is_on("metered")
     if is_metered or any(status.get("omitted") for status in running):
         text = "the uplink is metered: a copy of a wristband that paid at another site can pay here until it is blocked"
         yield Diagnosis(_NAME, Severity.REMARK, text, "set metered = false if the data plan allows it")
     for status in running:
+        if (carrier := status.get("standby")) is not None:
+            yield Diagnosis(
+                _NAME, Severity.GOOD, f"on standby{carrier and f' for {carrier}'}: its own link is untested"
+            )
+        if status["upstream"].startswith("https:") and status["trouble"]:
+            yield Diagnosis(_NAME, Severity.REMARK, status["trouble"], "check the internet connection and the address")
         if status["upstream"].startswith("https:") and status["reached"] and status.get("to_download", 0) is None:
             text = f"{status['upstream']} is too old to pass on revocations and other sites' sales"
             yield Diagnosis(_NAME, Severity.REMARK, text, "upgrade the settlement service")

@@ -5,12 +5,12 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol
 
 from gateway.download import DownloadPlanner
 from gateway.download_api import ChangePage, DownloadRequest, LogChange
+from gateway.forward import UploadPacer
 from gateway.settlement_api import BadSettlementMessage, HeadsResponse, LogHeads, OfferedBatch, StatementPage
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, parse_genesis, split_batch, validate_batch
@@ -54,6 +54,7 @@ class Downloader:
     ) -> None:
         self.node, self._root, self.source, self._store, self._now = node, root, source, store, now
         self.planner = DownloadPlanner(node, metered=metered)
+        self.pace = UploadPacer()
         self.page: ChangePage | None = None
         """The latest list of changes. None before the first, and while the service is too old."""
         self.logs: dict[bytes, LogChange] = {}
@@ -92,15 +93,11 @@ class Downloader:
 
     async def download(self, on_stored: Callable[[EntryBatch], None], *, control_only: bool = False) -> bool:
         """Make one request, unless nothing is due. Return True if it did."""
-        request = self.planner.next_request(started := self._now(), control_only=control_only)
+        request = self.planner.next_request(started := self._now(), self.pace.bytes_wanted, control_only=control_only)
         if request is None:
             return False
-        try:
-            batches = await self.source.entries(request)
-        except PeerError:
-            self.planner.took(0, math.inf)
-            raise
-        self.planner.took(sum(len(batch.blob) for batch in batches), self._now() - started)
+        batches = await self.source.entries(request)
+        self.pace.took(sum(len(batch.blob) for batch in batches), self._now() - started)
         for wanted, offered in zip(request.ranges, batches, strict=False):
             try:
                 imported = self._verify(wanted.log_id, offered)

@@ -9,32 +9,30 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
 from functools import partial
 from random import Random
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
 
 from gateway.backends.delivery import EVENTS_INITIAL, EVENTS_MAX, DeliveryPolicy
-from gateway.backends.endpoint import BackendEndpoint
-from gateway.backends.ledger_updater import LedgerUpdater, open_ledger_updater
-from gateway.backends.local_ledger import ACCOUNTS_LEDGER_FILE, LOCAL_LEDGER_FILE
 from gateway.backends.notices import BackendNotice, BackendUnavailable
-from gateway.backends.worker import DeliveryWorker
-from gateway.forward import LocalHead
-from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.sender import Sender, SenderNotice
-from gateway.forwarding.settlement import DeviceLogs, open_sender
+from gateway.forwarding.settlement import DeviceLogs
+from gateway.forwarding.uplink import Uplink, UpstreamStatus
 from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
-from gateway.upstreams.settlement import SettlementAddress, SettlementClient
-from mesh.core.kinds import SELLING, Lane
+from gateway.upstreams.settlement import SettlementAddress
+from mesh.core.kinds import SELLING
 from mesh.errors import StorageError, TapmeshError
 from mesh.payments.entries.health import Fault, FaultCode, to_health_text
 from mesh.payments.running.device import Device
-from mesh.payments.running.rules_version import announce_rules_version
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.runtime import first_error
+
+if TYPE_CHECKING:  # These are imported with the first backend, because most readers have none.
+    from gateway.backends.endpoint import BackendEndpoint
+    from gateway.backends.ledger_updater import LedgerUpdater
+    from gateway.backends.worker import DeliveryWorker
 
 LEDGER_REOPEN_S: Final = 60.0
 """The delay before the local ledger is reopened after a storage error."""
@@ -43,57 +41,14 @@ Notify: TypeAlias = Callable[[AnyAddress, UpstreamNotice], None]
 _OPENING: Final = "the local ledger for backends is being opened"
 
 
-@dataclass(frozen=True, slots=True)
-class UpstreamStatus:
-    """An upstream's JSON status. `remaining` counts entries for a settlement service and events for a backend."""
-
-    upstream: str
-    reached: bool
-    remaining: int
-    refused: tuple[str, ...]
-    """A settlement service's refused logs with their reasons, or the ids of a backend's dead letters."""
-    trouble: str
-    """The last error message; empty while the upstream is reachable."""
-    to_download: int | None = None
-    """The entries that are still to come from a settlement service. None if unknown, or if it serves none."""
-    omitted: int = 0
-    """The entries of other sites that the `metered` setting leaves out."""
-
-    def __str__(self) -> str:
-        refused = f", {len(self.refused)} rejected" if self.refused else ""
-        return f"{self.upstream} {'connected' if self.reached else 'not connected'}, {self.remaining} pending{refused}"
-
-
-def describe_service(name: str, sender: Replicator) -> UpstreamStatus:
-    refused = tuple(f"{log_id.hex()}: {reason}" for log_id, reason in sender.refused().items())
-    downloader = sender.downloader
-    to_download = None if downloader.page is None else downloader.planner.remaining(background=False)
-    return UpstreamStatus(
-        name, sender.reached, sender.remaining(), refused, sender.last_error, to_download, downloader.count_omitted()
-    )
-
-
 class UpstreamManager:
     """The running upstreams of a device, created by :func:`open_upstreams`."""
 
-    def __init__(
-        self,
-        device: Device,
-        backends: Sequence[BackendAddress],
-        notify: Notify,
-        nursery: trio.Nursery,
-        *,
-        metered: bool = False,
-    ) -> None:
-        self._metered = metered
-        self._device = device
-        self._nursery = nursery
-        self._services: dict[SettlementAddress, trio.CancelScope] = {}
-        self._rules_versions: dict[SettlementAddress, int] = {}
+    def __init__(self, device: Device, uplink: Uplink, backends: Sequence[BackendAddress], notify: Notify) -> None:
+        self._device, self.uplink = device, uplink
         self._backends = backends
         self._notify = notify
         self._ledger_error = ""
-        self.senders: dict[SettlementAddress, Replicator] = {}
         self.endpoints: dict[BackendAddress, BackendEndpoint] = {}
         """Empty while the local ledger is closed."""
         self._ledger_senders: dict[BackendAddress, Sender] = {}
@@ -105,46 +60,13 @@ class UpstreamManager:
 
     @property
     def addresses(self) -> list[AnyAddress]:
-        """The upstreams, in the order of :meth:`statuses`."""
-        return [*self.senders, *self._backends]
-
-    async def set_services(self, services: Sequence[SettlementAddress]) -> None:
-        """Forward to exactly these settlement services from now on."""
-        added = {service: trio.CancelScope() for service in services if service not in self._services}
-        self._services |= added
-        with trio.CancelScope(shield=True):  # Every service must get its sender.
-            for service, scope in added.items():
-                await self._nursery.start(self._run_sender, service, scope)
-        for service in self._services.keys() - set(services):
-            self._services.pop(service).cancel()
-            self._rules_versions.pop(service, None)
-            del self.senders[service]
-
-    async def _run_sender(
-        self, service: SettlementAddress, scope: trio.CancelScope, *, task_status: trio.TaskStatus[None]
-    ) -> None:
-        notify, on_rules_version = partial(self._notify, service), partial(self._record_rules_version, service)
-        with scope:
-            async with open_sender(self._device, service, notify, on_rules_version, metered=self._metered) as sender:
-                self.senders[service] = sender
-                task_status.started()
-                await trio.sleep_forever()
-
-    async def _record_rules_version(self, service: SettlementAddress, rules: int) -> None:
-        """Announce the newest accounting rules version that all of this device's settlement services support."""
-        self._rules_versions[service] = rules
-        if self._rules_versions.keys() == self._services.keys():
-            await announce_rules_version(self._device, min(self._rules_versions.values()))
-
-    def serial_at(self, service: SettlementAddress) -> int | None:
-        """Return the serial of the service that last responded at this address."""
-        client = self.senders[service].upstream
-        return client.peer.serial if isinstance(client, SettlementClient) and client.peer is not None else None
+        """The upstreams that are not on standby, in the order of :meth:`statuses`."""
+        return [*self.uplink.addresses, *self._backends]
 
     def count_delivered(self, address: AnyAddress) -> int:
         """Count the entries or events delivered. A backend's count restarts when the local ledger is reopened."""
         if isinstance(address, SettlementAddress):
-            return self.senders[address].counters.sent
+            return self.uplink.senders[address].counters.sent
         return sum(worker.delivered_count for worker in self._workers_of(address))
 
     def count_dead_letters(self, address: BackendAddress) -> int:
@@ -156,15 +78,14 @@ class UpstreamManager:
 
     async def resend(self) -> None:
         """Resend everything to every upstream."""
-        for sender in self.senders.values():
-            sender.resend()
+        await self.uplink.resend()
         with suppress(StorageError):  # Reported by `run_backends`.
             for worker in self.workers:
                 await worker.resend()
 
     async def statuses(self, *, list_dead_letters: bool = True) -> list[UpstreamStatus]:
         """Return the status of every upstream, settlement services first."""
-        services = [describe_service(str(service), sender) for service, sender in self.senders.items()]
+        services = self.uplink.statuses()
         return [*services, *[await self._backend_status(backend, list_dead_letters) for backend in self._backends]]
 
     async def _backend_status(self, backend: BackendAddress, list_dead_letters: bool) -> UpstreamStatus:
@@ -177,7 +98,7 @@ class UpstreamManager:
                 error = endpoint.last_error
                 return UpstreamStatus(str(backend), not error, remaining, refused, error)
         # Without the local ledger, no money entry is known to be delivered.
-        remaining = sum(branch.head.seq for branch in self.money_heads())
+        remaining = sum(branch.head.seq for branch in DeviceLogs(self._device).money_heads())
         trouble = self._ledger_error or _OPENING
         return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=trouble)
 
@@ -203,12 +124,10 @@ class UpstreamManager:
             if count := self.count_dead_letters(address):
                 yield Fault(FaultCode.DEAD_LETTERS, count, name)
 
-    def money_heads(self) -> list[LocalHead]:
-        logs = DeviceLogs(self._device)
-        return [head for head in logs.heads() if logs.lane(head.log_id) is Lane.MONEY]
-
     async def run_backends(self) -> None:
         """Deliver to backends until cancelled. A storage error pauses delivery without stopping the device."""
+        from gateway.backends.local_ledger import ACCOUNTS_LEDGER_FILE, LOCAL_LEDGER_FILE  # noqa: PLC0415
+
         while True:
             try:
                 async with trio.open_nursery() as nursery:
@@ -222,10 +141,12 @@ class UpstreamManager:
             await trio.sleep(LEDGER_REOPEN_S)
 
     async def _run_workers(self, file: str, backends: Sequence[BackendAddress]) -> None:
+        from gateway.backends.ledger_updater import open_ledger_updater  # noqa: PLC0415
+
         device, yield_to_tap = self._device, self._device.precedence.yield_to_tap
         path, in_thread = device.identity.directory / file, device.surroundings.in_thread
-        async with open_ledger_updater(path, device.root, yield_to_tap, in_thread, self.money_heads) as updater:
-            logs = DeviceLogs(device)
+        logs = DeviceLogs(device)
+        async with open_ledger_updater(path, device.root, yield_to_tap, in_thread, logs.money_heads) as updater:
             ledger_sender = Sender(logs, updater, device.root, Random(), lambda notice: None)
             ledger_sender.is_acknowledgement_log = logs.is_acknowledgement_log
             self.endpoints |= {address: self._create_endpoint(address, updater) for address in backends}
@@ -244,6 +165,8 @@ class UpstreamManager:
                 self._ledger_senders, self.endpoints = {}, {}
 
     def _create_endpoint(self, address: BackendAddress, updater: LedgerUpdater) -> BackendEndpoint:
+        from gateway.backends.endpoint import BackendEndpoint  # noqa: PLC0415
+
         # Selling devices keep batches small, because a tap waits while one is built. The rng is only for jitter.
         sells = bool(self._device.certificate.roles & SELLING)
         policy = partial(DeliveryPolicy, Random(), time.time, EVENTS_INITIAL if sells else EVENTS_MAX)
@@ -254,14 +177,12 @@ class UpstreamManager:
 
 @asynccontextmanager
 async def open_upstreams(
-    device: Device, addresses: Sequence[AnyAddress], notify: Notify, *, metered: bool = False
+    device: Device, uplink: Uplink, backends: Sequence[BackendAddress], notify: Notify
 ) -> AsyncIterator[UpstreamManager]:
-    """Forward to `addresses` for the duration of the block, passing every notice to `notify`."""
-    services = [address for address in addresses if isinstance(address, SettlementAddress)]
-    backends = [address for address in addresses if not isinstance(address, SettlementAddress)]
+    """Forward for the duration of the block, passing every notice of the backends to `notify`."""
     async with trio.open_nursery() as nursery:
-        upstreams = UpstreamManager(device, backends, notify, nursery, metered=metered)
-        await upstreams.set_services(services)
+        upstreams = UpstreamManager(device, uplink, backends, notify)
+        await nursery.start(uplink.run)
         if backends:
             nursery.start_soon(upstreams.run_backends)
             device.alerts.add_source(upstreams.alerts)

@@ -67,7 +67,7 @@ class UpstreamMetrics:
             # Before the statuses: an item that is delivered in between must not count as a new one.
             addresses = self._upstreams.addresses
             delivered = [self._upstreams.count_delivered(address) for address in addresses]
-            statuses = await self._upstreams.statuses(list_dead_letters=False)
+            statuses = [one for one in await self._upstreams.statuses(list_dead_letters=False) if one.standby is None]
         samples, (_, now_s) = [], self._clock()
         labels = list(upstream_labels(addresses))
         self._ages = {label: self._ages.get(label) or BacklogAge() for label in labels}  # A ledger can move.

@@ -3,15 +3,18 @@
 A round uploads, polls for changes, and relays the ledger's statements. It then downloads during the second that it
 would otherwise sleep, so a long download delays neither uploads nor online checks. Control logs are also downloaded
 between the uploads of a backlog. With a service that is too old to list changes, this is a plain `Sender`.
+
+While a long poll `is_watching` the ledger, an idle round makes no request, and heartbeats wait for `UPSTREAM_IDLE_S`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import math
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from gateway.forward import LocalHead, Upload
+from gateway.forward import ACK_BYTES, LocalHead, Upload
 from gateway.forwarding.downloader import Downloader
 from gateway.forwarding.sender import Sender
 from gateway.forwarding.statements import UPLOADER_GRACE_S, StatementSchedule
@@ -19,9 +22,11 @@ from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.errors import PeerError
-from mesh.limits import ACK_BATCH_LOGS_MAX, UPSTREAM_POLL_S
+from mesh.limits import ACK_BATCH_LOGS_MAX, UPSTREAM_IDLE_S, UPSTREAM_POLL_S
 
-_ACK_BYTES: Final = 700
+_ACTIVE_S: Final = 1.5 * UPSTREAM_POLL_S
+"""One more poll follows any activity, because the ledger verifies signatures after its response."""
+_SMALL_PAGE_CHANGES_MAX: Final = 16
 _REVOKED: Final = "this device was revoked, and forwards nothing. Hand in its entries with 'tapmesh device load'"
 
 
@@ -30,10 +35,14 @@ class Replicator(Sender):
     """Keeps a device and one ledger up to date with each other."""
 
     downloader: Downloader
-    relays_statements: bool = True
-    """False for the office, which leaves acknowledgements and online check responses to the gateways."""
     is_revoked: Callable[[], bool] = field(default=lambda: False)
     """Returns True once this device has its own revocation."""
+    before_uploading: Callable[[], Awaitable[None]] | None = None
+    """A hook that runs once a connection is made after a failure or a start."""
+    count_reports: Callable[[], int] = field(default=lambda: 0)
+    """Returns a counter that rises with any telemetry that must not wait."""
+    is_watching: bool = False
+    """True while something calls :meth:`wake` as soon as the ledger has more than new telemetry."""
     statements: StatementSchedule = field(init=False)
     _unsent: dict[tuple[bytes, int], LocalHead] = field(default_factory=dict)
     _version: int = 0
@@ -41,13 +50,40 @@ class Replicator(Sender):
     _may_have_asked: bool = False
     """True if a control log, and so perhaps an online check, was uploaded since the last poll."""
     _busy_s: float = 0.0
+    _reports: int = 0
+    _active_until: float = -math.inf
+    _exchange_at: float = -math.inf
+    _is_exchanging: bool = True
+    """True if this round polls the ledger and uploads telemetry."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self.statements = StatementSchedule(self.downloader.node.frontier, self.random.uniform(*UPLOADER_GRACE_S))
+        self._forwarder.pace = self.downloader.pace
+
+    @property
+    def is_active(self) -> bool:
+        """True while every round polls anyway."""
+        return self.now() < self._active_until
+
+    @property
+    def has_caught_up(self) -> bool:
+        """True if the last round left nothing to download that is due."""
+        return (
+            self.reached and self._has_compared and self.downloader.planner.next_request(self.now(), ACK_BYTES) is None
+        )
+
+    def wake(self) -> None:
+        """Exchange everything with the ledger now."""
+        self._active_until, self._exchange_at = self.now() + _ACTIVE_S, -math.inf
+        self._wake.set()
 
     async def run_round(self) -> float:
         self._busy_s = 0.0
+        is_due = self.now() >= self._exchange_at or self._reports != self.count_reports()
+        self._is_exchanging = is_due or self.is_active or not self.is_watching
+        if self._is_exchanging:
+            self._exchange_at, self._reports = self.now() + UPSTREAM_IDLE_S, self.count_reports()
         return max(0.0, await super().run_round() - self._busy_s)
 
     async def _synchronise(self) -> None:
@@ -58,8 +94,17 @@ class Replicator(Sender):
         while self.now() - started < UPSTREAM_POLL_S and await self.downloader.download(self._on_downloaded):
             pass
         self._busy_s = self.now() - started
+        if self._busy_s < UPSTREAM_POLL_S:
+            self.downloader.pace.rest()
 
     # -- Comparing and uploading -----------------------------------------------------------------------------------
+
+    async def _connect(self) -> None:
+        await self._compare_heads()
+        # A request may just have been abandoned for the sake of these.
+        await self.downloader.download(self._on_downloaded, control_only=True)
+        if not self.reached and self.before_uploading is not None:
+            await self.before_uploading()
 
     async def _compare_heads(self) -> None:
         await self._poll()
@@ -67,7 +112,10 @@ class Replicator(Sender):
         self._version = 0  # Any cursor may have been dropped.
 
     async def _poll(self) -> None:
-        for change in await self.downloader.poll():
+        started, changes = self.now(), await self.downloader.poll()
+        if len(changes) <= _SMALL_PAGE_CHANGES_MAX:
+            self.downloader.pace.latency_s = self.now() - started
+        for change in changes:
             self._forwarder.on_listed(change.log_id, change.heads)
             self.statements.on_changed([change.log_id])
             if self.epochs is not None:
@@ -82,8 +130,9 @@ class Replicator(Sender):
             if (listed := self.downloader.logs.get(log_id)) is not None:
                 self._confirm(log_id, listed.heads)
         self._unsent = {key: head for key, head in self._unsent.items() if not self._forwarder.is_sent(head)}
+        due = (head for head in self._unsent.values() if self._is_exchanging or not self._is_telemetry(head))
         # A peer may be passing on its own download. If our part of such a log is a fork, our download will show it.
-        return [head for head in self._unsent.values() if not self.downloader.planner.is_behind(head.log_id)]
+        return [head for head in due if not self.downloader.planner.is_behind(head.log_id)]
 
     def _confirm(self, log_id: bytes, upstream: Iterable[Position]) -> None:
         log = self.downloader.node.frontier.logs.get(log_id)
@@ -96,6 +145,10 @@ class Replicator(Sender):
             self.statements.on_uploaded(sent.target.log_id)
             self._may_have_asked |= self._upload_priority(sent.target.log_id) is Lane.CONTROL
         await super()._post(upload, heads)
+        if not all(self._is_telemetry(sent.target) for sent in upload.sent):
+            self._active_until, self._is_exchanging = self.now() + _ACTIVE_S, True
+        elif self.downloader.planner.metered and self.is_watching and not self.is_active:
+            self._is_exchanging = False  # A poll would list only what a metered link leaves out.
 
     # -- Downloading and relaying ----------------------------------------------------------------------------------
 
@@ -104,7 +157,7 @@ class Replicator(Sender):
         self.statements.on_downloaded(batch, self.now())
 
     async def _fetch_urgent(self) -> None:
-        if (before := self.downloader.page) is not None:
+        if (before := self.downloader.page) is not None and self._is_exchanging:
             await self._poll()
             page = self.downloader.page
             if page is None or (page.epoch, page.instance) != (self._forwarder.epoch, before.instance):
@@ -133,16 +186,16 @@ class Replicator(Sender):
         if self.downloader.page is None:
             await super()._fetch_acks()
             return
-        planner, deadline = self.downloader.planner, self.now() + UPSTREAM_POLL_S
+        planner, pace, deadline = self.downloader.planner, self.downloader.pace, self.now() + UPSTREAM_POLL_S
         acks: tuple[bytes, ...] = ()
         fetched: list[bytes] = []
         try:
             while (started := self.now()) < deadline and len(acks) < ACK_BATCH_LOGS_MAX:
-                count_max = min(ACK_BATCH_LOGS_MAX, planner.bytes_wanted // _ACK_BYTES)
+                count_max = min(ACK_BATCH_LOGS_MAX, pace.bytes_wanted // ACK_BYTES)
                 if not (log_ids := self.statements.due_logs(started, count_max, planner.is_behind)):
                     break
                 page = await self.downloader.source.log_receipts(log_ids)
-                planner.took(sum(map(len, page.receipts)), self.now() - started)
+                pace.took(sum(map(len, page.receipts)), self.now() - started)
                 self.statements.on_acknowledged(answered := log_ids[: page.next_since])
                 acks, fetched = acks + page.receipts, fetched + answered
             await self._publish_acks(acks)

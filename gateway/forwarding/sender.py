@@ -13,12 +13,12 @@ from typing import Protocol
 
 import trio
 
-from gateway.forward import Forwarder, LocalHead, MissingRange, SentBatch, Upload
+from gateway.forward import ACK_BYTES, Forwarder, LocalHead, MissingRange, SentBatch, Upload
 from gateway.forwarding.acknowledgements import AcknowledgementQueue
 from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.settlement_api import HeadsResponse, OfferedBatch, StatementPage, UploadResponse
-from gateway.upstreams.settlement import UpstreamUnavailable
+from gateway.upstreams.settlement import RequestAbandoned, UpstreamUnavailable
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Lane
 from mesh.errors import PeerError
@@ -112,6 +112,11 @@ class ServiceConnected:
 
 
 @dataclass(frozen=True, slots=True)
+class AddressChosen:
+    """The uplink begins to use an address that is not in the device's own settings."""
+
+
+@dataclass(frozen=True, slots=True)
 class ResendFinished:
     """A full resend finished: `changed` of the `resent` entries were new to the service."""
 
@@ -139,6 +144,7 @@ SenderNotice = (
     | LogRefused
     | ServiceUnreachable
     | ServiceConnected
+    | AddressChosen
     | ResendFinished
     | AcknowledgementsPublished
     | CheckResponsesPublished
@@ -163,6 +169,7 @@ class Sender:
     """None for an upstream that signs no acknowledgements."""
     counters: SenderCounters = field(default_factory=SenderCounters)
     reached: bool = False
+    """True once the service has accepted what there was to upload. One that refuses uploads may still list heads."""
     last_error: str = ""
     author: Callable[[bytes], int | None] = lambda log_id: None
     """Maps a log id to its device's serial, for rate-limiting acknowledgements."""
@@ -172,6 +179,10 @@ class Sender:
     """Identifies the control logs that are uploaded last instead of first."""
     has_postings: Callable[[bytes], bool] = lambda log_id: False
     """Identifies the control logs that are acknowledged like money logs."""
+    get_retry_delay_s: Callable[[], float] = lambda: 0.0
+    """Returns an additional pause after a failure."""
+    relays_statements: bool = True
+    """False for an office that only syncs for itself, and leaves the ledger's statements to the carrier."""
     _forwarder: Forwarder = field(init=False)
     _acks: AcknowledgementQueue = field(default_factory=AcknowledgementQueue)
     _early_acks: dict[bytes, VerifiedAcknowledgement] = field(default_factory=dict)
@@ -181,15 +192,17 @@ class Sender:
     _signer: int | None = None
     """The serial of the latest acknowledgement's signer, in any epoch. `epochs` follows only the current epoch."""
     _signer_changed: bool = False
-    _resend_requested: bool = False
+    is_resending: bool = False
+    _has_compared: bool = False
     _wake: trio.Event = field(default_factory=trio.Event)
+    _round: trio.Event = field(default_factory=trio.Event)
 
     def __post_init__(self) -> None:
         self._forwarder = Forwarder(self.random)
 
     def resend(self) -> None:
         """Request a full resend. A :class:`ResendFinished` notice reports its completion."""
-        self._resend_requested = True
+        self.is_resending = True
         self._wake.set()
 
     def remaining(self) -> int:
@@ -214,31 +227,48 @@ class Sender:
 
     async def run(self) -> None:
         """Forward until cancelled."""
-        while True:
-            self._wake = trio.Event()
-            pause_s = await self.run_round()
-            with trio.move_on_after(pause_s):
-                await self._wake.wait()
+        try:
+            while True:
+                self._wake = trio.Event()
+                pause_s = await self.run_round()
+                self._round.set()
+                self._round = trio.Event()
+                with trio.move_on_after(pause_s):
+                    await self._wake.wait()
+        finally:
+            self.reached = False
+            self._round.set()
+
+    async def finish_round(self) -> None:
+        """Wait until :meth:`run` ends a round, which may have begun already."""
+        self._wake.set()
+        await self._round.wait()
 
     async def run_round(self) -> float:
         """Upload the backlog and fetch new statements. Return the seconds until the next round."""
         try:
             await self._synchronise()
+        except RequestAbandoned:
+            self._has_compared = False
+            self._forwarder.pace.lost()
+            return 0.0
         except PeerError as error:
             self._report_error(str(error))
             if self.batches is not None:
                 self._count_published(await self.batches.publish_withheld())
-            return self._forwarder.failed(is_unreachable=isinstance(error, UpstreamUnavailable | HandshakeRefused))
+            is_unreachable = isinstance(error, UpstreamUnavailable | HandshakeRefused)
+            return self._forwarder.failed(is_unreachable=is_unreachable) + self.get_retry_delay_s()
         self._forwarder.succeeded()
         return UPSTREAM_POLL_S
 
     async def _synchronise(self) -> None:
-        if not self.reached:
-            await self._compare_heads()
-        if self._resend_requested:
+        if not (self.reached and self._has_compared):
+            await self._connect()
+        if self.is_resending:
             await self._resend_all(await self._upload_backlog(self.local.heads))
         else:
             await self._upload_backlog(self._heads_to_send)
+        self._mark_reached()
         if self._signer_changed:
             # The ledger file moved to another service with its epoch. That service must acknowledge idle logs too.
             self._rewind()
@@ -247,8 +277,11 @@ class Sender:
         await self._fetch_acks()
         if self.epochs is not None:
             await self.epochs.reconcile(drained=True)
-        if self.after_round is not None:
+        if self.after_round is not None and self.relays_statements:
             await self.after_round()
+
+    async def _connect(self) -> None:
+        await self._compare_heads()
 
     async def _compare_heads(self) -> None:
         self._on_heads(await self.upstream.heads())
@@ -262,8 +295,14 @@ class Sender:
             self.epochs.on_connected(response)
         if self.batches is not None:
             self.batches.on_connected()
-        self.reached, self.last_error = True, ""
-        self.notify(ServiceConnected(response.epoch))
+        self._has_compared = True
+        if self.reached:
+            self.notify(ServiceConnected(response.epoch))
+
+    def _mark_reached(self) -> None:
+        if not self.reached:
+            self.reached, self.last_error = True, ""
+            self.notify(ServiceConnected(self._forwarder.epoch or b""))
 
     def _rewind(self) -> None:
         """Fetch all statements again, and drop the acknowledgements that are waiting to be published."""
@@ -288,12 +327,15 @@ class Sender:
     async def _build_upload(self, missing: list[MissingRange]) -> Upload:
         upload = Upload(bytes_wanted=self._forwarder.pace.bytes_wanted)
         for gap in self._forwarder.next_to_send(missing, self._upload_priority):
+            if upload.is_full:
+                break
             first_seq = gap.first_seq
             while first_seq <= gap.target.head.seq and not upload.is_full:
                 last_seq = min(gap.target.head.seq, first_seq + (upload.run_entries_max or gap.entries) - 1)
                 batch = await self.local.read(gap.target, first_seq, last_seq)
                 upload.add(SentBatch(gap.target, first_seq, batch))
                 first_seq += batch.count
+            upload.ack_bytes += 0 if self._is_telemetry(gap.target) else ACK_BYTES
         return upload
 
     def _upload_priority(self, log_id: bytes) -> Lane | None:
@@ -302,7 +344,8 @@ class Sender:
     async def _post(self, upload: Upload, heads: list[LocalHead]) -> None:
         started = self.now()
         response = await self.upstream.post_runs([sent.run for sent in upload.sent])
-        self._forwarder.pace.took(upload.size_bytes, self.now() - started - response.busy_s)
+        self._forwarder.pace.took(upload.size_bytes + upload.ack_bytes, self.now() - started, response.busy_s)
+        self._mark_reached()
         progress = self._forwarder.answered(upload.sent, response.outcomes, self.now())
         self.counters.sent += progress.sent
         self.counters.stored += progress.stored
@@ -321,7 +364,7 @@ class Sender:
         self._forwarder.forget()
         await self._upload_backlog(lambda: heads)
         self._forwarder.trust()
-        self._resend_requested = False
+        self.is_resending = False
         self.notify(ResendFinished(self.counters.sent - sent, self.counters.stored - stored))
 
     async def _fetch_urgent(self) -> None:

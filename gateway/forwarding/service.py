@@ -4,24 +4,34 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import asdict
-from functools import partial
+from dataclasses import asdict, replace
 from typing import Final
 
 import trio
 
 from gateway.backends import notices
 from gateway.forwarding import sender
-from gateway.forwarding.ledger_search import LedgerSearch
 from gateway.forwarding.manager import UpstreamManager, UpstreamNotice, open_upstreams
 from gateway.forwarding.metrics import UpstreamMetrics
-from gateway.forwarding.plan import UpstreamPlan, plan_upstreams
-from gateway.upstreams.addresses import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY, AnyAddress, is_backend_only
+from gateway.forwarding.plan import plan_upstreams
+from gateway.forwarding.uplink import Uplink, UplinkSettings
+from gateway.upstreams.addresses import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY, AnyAddress
+from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import Role
+from mesh.limits import UPSTREAM_POLL_S
+from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.service.program import Program
+from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
 
 _PROBLEM_EVENTS: Final = frozenset({"refused", "unreachable", "warning"})
+_SEARCH_S: Final = 5.0
+"""The time that mDNS gets before the log and other devices are told that there is no ledger."""
+_NO_LEDGER: Final = "no ledger was found, so sales stay queued and offline limits do not renew"
+_NO_LEDGER_REMEDY: Final = (
+    "start the settlement service on this network, or enter its address in the office's Settings "
+    "('tapmesh venue edit --ledger https://HOST:7443')"
+)
 
 
 class UpstreamReporter:
@@ -45,6 +55,10 @@ class UpstreamReporter:
                 self._emit(address, "unreachable", text, text=text)
             case sender.ServiceConnected(epoch):
                 self._emit(address, "reached", "connected to the settlement service", epoch=epoch.hex())
+            case sender.AddressChosen():
+                self._program.emit(
+                    "ledger", None if self._problems_only else f"ledger at {address}", address=str(address)
+                )
             case sender.ResendFinished(resent, changed):
                 text = f"resend finished: {resent} entries sent, {changed} new"
                 self._emit(address, "resent", text, resent=resent, changed=changed)
@@ -95,7 +109,7 @@ class UpstreamReporter:
 async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     """Emit the `status` event, with totals and the status of each upstream."""
     statuses, entries = await upstreams.statuses(), program.device.entries_held
-    counters = [service.counters for service in upstreams.senders.values()]
+    counters = [service.counters for service in upstreams.uplink.senders.values()]
     reached, remaining = all(status.reached for status in statuses), sum(status.remaining for status in statuses)
     if not statuses:
         reached, remaining = False, sum(uplink.remaining() for uplink in program.device.uplinks)
@@ -104,6 +118,7 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     sent += sum(backend.delivered_count for backend in upstreams.workers)
     stored, published = sum(counts.stored for counts in counters), sum(counts.published for counts in counters)
     state = "connected" if reached else "not connected" if statuses else "not found"
+    state = "on standby" if statuses and all(status.standby is not None for status in statuses) else state
     text = (
         f"upstream {state}; {entries} entries stored, {remaining} pending, {sent} sent ({stored} new), "
         f"{published} acknowledgements published, {len(refused)} {'logs ' if counters else ''}rejected"
@@ -125,22 +140,27 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
 
 @asynccontextmanager
 async def forward(
-    program: Program, plan: UpstreamPlan, *, problems_only: bool = False
+    program: Program, addresses: Sequence[AnyAddress], *, problems_only: bool = False
 ) -> AsyncIterator[UpstreamManager]:
     """Forward until the program leaves the block to exit, reporting through its output and metrics."""
-    addresses = plan.addresses
+    device, options = program.device, program.options
     reporter = UpstreamReporter(program, len(addresses), problems_only=problems_only)
-    warn = partial(_warn, program, addresses)
-    async with (
-        open_upstreams(program.device, addresses, reporter.report, metered=program.options.metered) as upstreams,
-        trio.open_nursery() as nursery,
-    ):
-        if plan.searches:
-            await nursery.start(LedgerSearch(program, upstreams, warn).run)
-        elif is_backend_only(addresses):
-            warn(f"{BACKEND_ONLY_PROBLEM}. To do: {BACKEND_ONLY_REMEDY}")
+    backends = [address for address in addresses if not isinstance(address, SettlementAddress)]
+    is_gateway = Role.GATEWAY in device.certificate.roles
+    settings = UplinkSettings(
+        [address for address in addresses if isinstance(address, SettlementAddress)],
+        follows_hints=options.uplink,
+        is_designated=is_gateway or bool(addresses),
+        mdns=is_gateway and options.mdns and options.network,
+        interface=options.interface,
+        metered=options.metered,
+    )
+    uplink = Uplink(device, settings, reporter.report, program.network.addresses_of)
+    async with open_upstreams(device, uplink, backends, reporter.report) as upstreams, trio.open_nursery() as nursery:
+        if options.uplink and settings.is_designated:
+            nursery.start_soon(_report_missing_ledger, program, uplink, backends)
         if program.monitor.is_enabled:
-            metrics = UpstreamMetrics(program.device, upstreams)
+            metrics = UpstreamMetrics(device, upstreams)
             program.monitor.add_collector("upstreams", metrics.collect)
             nursery.start_soon(metrics.track_ages)
         try:
@@ -150,8 +170,21 @@ async def forward(
         nursery.cancel_scope.cancel()
 
 
-def _warn(program: Program, addresses: Sequence[AnyAddress], text: str) -> None:
-    program.emit("warning", f"WARNING: {text}", upstream=str(addresses[0]) if addresses else None, text=text)
+async def _report_missing_ledger(program: Program, uplink: Uplink, backends: Sequence[AnyAddress]) -> None:
+    """A device that has backends may be meant only for those, so it warns in its log but reports no fault."""
+    device, has_warned = program.device, False
+    problem, remedy = (BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY) if backends else (_NO_LEDGER, _NO_LEDGER_REMEDY)
+    text = f"{problem}. To do: {remedy}"
+    if not backends:
+        uplink.needs_ledger = True
+        device.alerts.add_source(lambda: [Alert("no_ledger", problem, remedy)] if uplink.is_searching else [])
+        device.faults.add_source(lambda: [Fault(FaultCode.NO_LEDGER)] if has_warned and uplink.is_searching else [])
+    while True:
+        was_searching = uplink.is_searching
+        await trio.sleep(_SEARCH_S if uplink.settings.mdns else UPSTREAM_POLL_S)
+        had_warned, has_warned = has_warned, was_searching and uplink.is_searching
+        if has_warned and not had_warned:
+            program.emit("warning", f"WARNING: {text}", upstream=str(backends[0]) if backends else None, text=text)
 
 
 def forward_beside(program: Program, upstreams: Sequence[str]) -> Awaitable[None]:
@@ -159,12 +192,9 @@ def forward_beside(program: Program, upstreams: Sequence[str]) -> Awaitable[None
 
     This is a plain function so that an invalid address fails before the program prints READY.
     """
-    device, options = program.device, program.options
-    roles = device.certificate.roles - {Role.SETTLEMENT}  # Only `gateway run` runs a ledger.
-    plan = plan_upstreams(upstreams, roles, device.venue.document(), mdns=options.mdns and options.network)
-    return _forward(program, plan)
+    return _forward(program, plan_upstreams(replace(program.options, upstreams=tuple(upstreams))))
 
 
-async def _forward(program: Program, plan: UpstreamPlan) -> None:
-    async with forward(program, plan, problems_only=True):
+async def _forward(program: Program, addresses: Sequence[AnyAddress]) -> None:
+    async with forward(program, addresses, problems_only=True):
         await trio.sleep_forever()

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from random import Random
+from typing import Final
 
 import trio
 
@@ -18,10 +19,11 @@ from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.sender import SenderNotice, ServiceConnected
 from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
-from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.chunks import read_chunk
 from mesh.errors import PeerError, StorageError
+from mesh.limits import UPSTREAM_POLL_S
 from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
@@ -31,6 +33,9 @@ from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import LogState
 from mesh.shell.system.alerts import Alert
+
+_ACCEPTED_BY_ALL_VERSIONS: Final = frozenset({Role.GATEWAY, Role.READER})
+_LONG_POLL_RETRY_S: Final = 5.0
 
 
 class DeviceLogs:
@@ -56,6 +61,9 @@ class DeviceLogs:
                         known = self._heads[log_id, branch.number] = LocalHead(log_id, branch.number, branch.head)
                     heads.append(known)
         return heads
+
+    def money_heads(self) -> list[LocalHead]:
+        return self.heads_of(log for log in self._device.node.frontier.logs.values() if log.genesis.lane is Lane.MONEY)
 
     def lane(self, log_id: bytes) -> Lane | None:
         log = self._device.node.frontier.logs.get(log_id)
@@ -116,12 +124,14 @@ async def open_sender(
     upstream: SettlementAddress,
     notify: Callable[[SenderNotice], None],
     on_rules_version: Callable[[int], Awaitable[None]],
+    get_deference_s: Callable[[], float],
     *,
     metered: bool = False,
 ) -> AsyncIterator[Replicator]:
     """Exchange logs with the service for the duration of the block.
 
     `on_rules_version` receives the newest accounting rules version that both the service and this program support.
+    `get_deference_s` returns the time to leave to other devices, before another attempt and again before uploading.
     """
     client = create_client(device, upstream)
     connected, connections = trio.open_memory_channel[None](1)
@@ -132,6 +142,11 @@ async def open_sender(
                 connected.send_nowait(None)
         notify(notice)
 
+    async def before_uploading() -> None:
+        if not device.certificate.roles & _ACCEPTED_BY_ALL_VERSIONS:
+            await client.acknowledgement_batch([])  # Learn of a refusal even if there is nothing to upload.
+        await trio.sleep(get_deference_s())
+
     publish = partial(device.append, Lane.CONTROL, Kind.SUCCESSION)
     epochs = EpochTracker(device.views, device.root, client.succession, publish, trio.current_time)
     relay = FiscalAckRelay(device, client, notify)
@@ -141,9 +156,10 @@ async def open_sender(
         logs,
         client,
         device.root,
-        Random(),  # Only for retry jitter.
+        Random(device.surroundings.jitter(0, 1)),  # Only for retry jitter.
         on_notice,
         after_round=relay.poll_if_due,
+        relays_statements=device.certificate.roles != {Role.MANAGER},
         epochs=epochs,
         author=device.trust.author,
         batches=batches,
@@ -151,7 +167,11 @@ async def open_sender(
         has_postings=device.views.closes.has_postings,
         downloader=Downloader(device.node, device.root, client, logs.store, trio.current_time, metered=metered),
         is_revoked=lambda: device.is_revoked,
+        before_uploading=before_uploading,
+        get_retry_delay_s=get_deference_s,
+        count_reports=lambda: device.reports_heard,
     )
+    client.patience_s = sender.downloader.pace.patience_s
 
     def alerts() -> Iterator[Alert]:
         if text := epochs.warning():
@@ -161,47 +181,74 @@ async def open_sender(
             text = f"entries from the ledger at {upstream} were invalid, and were not stored ({errors[0]})"
             yield Alert("download", text, "Check the ledger with 'tapmesh settlement audit'")
 
-    device.uplinks.append(sender)
     device.alerts.add_source(alerts)
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sender.run)
-            nursery.start_soon(_query_rules_version, device, upstream, connections, on_rules_version)
+            nursery.start_soon(_serve_connections, device, upstream, sender, connections, on_rules_version)
             yield sender
             nursery.cancel_scope.cancel()
     finally:
-        device.uplinks.remove(sender)
         device.alerts.remove_source(alerts)
         await client.close()
 
 
-def create_client(device: Device, upstream: SettlementAddress) -> SettlementClient:
+def create_client(device: Device, upstream: SettlementAddress, *, long_polls: bool = False) -> SettlementClient:
     return SettlementClient(
         device.identity,
         upstream,
         is_revoked=lambda serial: serial in device.trust.revocations,
         on_revocation=device.apply_revocation,
         on_clock=lambda unix_ms: device.neighbours.clocks.on_device(LEDGER, unix_ms, trio.current_time()),
+        long_polls=long_polls,
     )
 
 
-async def _query_rules_version(
+async def _serve_connections(
     device: Device,
     upstream: SettlementAddress,
+    sender: Replicator,
     connections: trio.MemoryReceiveChannel[None],
     on_rules_version: Callable[[int], Awaitable[None]],
 ) -> None:
-    """Ask for the service's rules version after each connection. The venue cannot adopt newer rules without it."""
-    async for _ in connections:
-        if device.views.rules.known(device.certificate.serial) >= RULES_LATEST:
-            return
-        # Use a separate connection, because the sender's allows one request at a time.
-        client = create_client(device, upstream)
+    """Keep a second connection, because the sender's allows one request at a time. Renew it with the sender's."""
+
+    async def serve() -> None:
+        client, roles = create_client(device, upstream, long_polls=True), device.certificate.roles
         try:
-            rules = (await client.report("/v1/status")).get("rules")
-        except PeerError:
-            continue  # Retried after the next reconnection.
+            if Role.GATEWAY in roles and device.views.rules.known(device.certificate.serial) < RULES_LATEST:
+                with suppress(PeerError):  # Retried after the next reconnection.
+                    rules = (await client.report("/v1/status")).get("rules")
+                    await on_rules_version(min(rules, RULES_LATEST) if type(rules) is int else RULES_INITIAL)
+            # The ledger and the office show heartbeats to people, so they keep polling.
+            if Role.SETTLEMENT not in roles and roles != {Role.MANAGER}:
+                await _watch(sender, client)
         finally:
+            sender.is_watching = False
             await client.close()
-        if type(rules) is int and rules > RULES_INITIAL:
-            await on_rules_version(min(rules, RULES_LATEST))
+
+    await connections.receive()
+    while True:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(serve)
+            await connections.receive()
+            nursery.cancel_scope.cancel()
+
+
+async def _watch(sender: Replicator, client: SettlementClient) -> None:
+    """Wake the sender when the ledger changes. While that is not possible, the sender polls."""
+    while (page := sender.downloader.page) is not None:
+        if sender.is_active or not sender.reached:
+            await trio.sleep(UPSTREAM_POLL_S / 2)
+            continue
+        sender.is_watching = True
+        try:
+            has_changed = await client.wait(page, metered=sender.downloader.planner.metered)
+        except PeerError:
+            sender.is_watching = False
+            await trio.sleep(_LONG_POLL_RETRY_S)
+            continue
+        if has_changed is None:
+            return
+        if has_changed:
+            sender.wake()

@@ -1,4 +1,4 @@
-"""The addresses at which a gateway has found settlement services, for when multicast fails.
+"""The addresses at which a device has found the ledger or was told to, for when the current one fails.
 
 The file is a disposable cache. Like an announcement, a saved address is only a hint, and is verified before each use.
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
@@ -19,19 +18,20 @@ from mesh.shell.system.files import read_file, replace_advisory_file
 
 LEDGER_ADDRESSES_FILE: Final = "ledger-addresses.json"
 LEDGER_ADDRESSES_MAX: Final = 16
-_FILE_BYTES_MAX: Final = 4096
+UNVERIFIED: Final = 0
+_FILE_BYTES_MAX: Final = 8192
 
 
 class LedgerAddressCache:
     def __init__(self, directory: Path) -> None:
         self._path = directory / LEDGER_ADDRESSES_FILE
         self.serials: dict[SettlementAddress, int] = {}
-        """The service that was last verified at each address, oldest first."""
+        """The service that was last verified at each address, or `UNVERIFIED`, oldest first."""
         with suppress(LocalError, ValueError, TypeError, RecursionError):
             saved = json.loads(read_file(self._path, bytes_max=_FILE_BYTES_MAX, meaning="the ledger's addresses"))
             for url, serial in list(saved)[-LEDGER_ADDRESSES_MAX:]:
                 address = parse_upstream(str(url))
-                str(ip_address(address.host)).encode("idna")  # Raises for anything that could not be dialled.
+                address.host.encode("idna")  # Raises for anything that could not be dialled.
                 self.serials[address] = int(str(serial))
 
     async def add(self, address: SettlementAddress, serial: int) -> None:

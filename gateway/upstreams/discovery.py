@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
@@ -22,7 +22,6 @@ from mesh.web.connection_limit import ConnectionLimit
 
 PROBES_MAX: Final = 32
 """Concurrent probes. One more evicts the oldest, so addresses that never respond cannot block a real service."""
-PROBE_PAUSE_S: Final = 2.0
 _IPV6_DELAY_S: Final = 0.3
 """A head start for IPv4 addresses, which operators recognise."""
 
@@ -34,12 +33,8 @@ async def discover_ledgers(
     *,
     is_revoked: Callable[[int], bool],
     is_known: Callable[[SettlementAddress], bool] = lambda address: False,
-    get_saved: Callable[[], Iterable[SettlementAddress]] = tuple,
 ) -> None:
-    """Pass the address and serial of each active, unrevoked service to `on_verified`, repeatedly, until cancelled.
-
-    The addresses from `get_saved` are tried every `PROBE_PAUSE_S`, as if they had been announced.
-    """
+    """Pass the address and serial of each active, unrevoked service to `on_verified`, repeatedly, until cancelled."""
     probing: set[SettlementAddress] = set()
     limit, context = ConnectionLimit(PROBES_MAX), client_context(identity)
     context.set_alpn_protocols([LINK_PROTOCOL])  # A gateway with its own ledger accepts this on its mesh port only.
@@ -63,11 +58,7 @@ async def discover_ledgers(
             nursery.start_soon(probe, address)
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(browse_ledgers, identity.root.venue_id, interface, on_announced)
-        while True:
-            for address in get_saved():
-                on_announced(address)
-            await trio.sleep(PROBE_PAUSE_S)
+        await browse_ledgers(identity.root.venue_id, interface, on_announced)
 
 
 def with_interface_name(address: SettlementAddress) -> SettlementAddress | None:

@@ -78,12 +78,15 @@ class HttpClient:
         self._stream: httpcore2.AsyncNetworkStream | None = None
         """The latest connection, which may be closed."""
         self._has_reached_server = False
+        self._abandon_at = math.inf
 
-    async def send(self, request: Request, *, timeout_s: float = math.inf) -> Response:
+    async def send(self, request: Request, *, timeout_s: float = math.inf, abandon_at: float = math.inf) -> Response:
         """Return the complete response, or raise :class:`RequestFailed`. `timeout_s` limits each attempt.
 
         A local server is tried directly if the proxy has never reached it. The first route that works is kept.
+        At the time `abandon_at`, a client that detects outages treats the connection as dead.
         """
+        self._abandon_at = abandon_at
         try:
             return await self._attempt(request, timeout_s)
         except RequestFailed as proxied:
@@ -129,7 +132,8 @@ class HttpClient:
         if (watchdog := self._watchdog) is None:
             return await self._send(request, exchange)
         request = replace(request, headers={**request.headers, "prefer": KEEPALIVE_PREFERENCE})
-        response = await run_with_background(partial(self._send, request, exchange), partial(exchange.watch, watchdog))
+        watch = partial(exchange.watch, watchdog, self._abandon_at)
+        response = await run_with_background(partial(self._send, request, exchange), watch)
         watchdog.on_response(sends_keepalives=response.headers.get("preference-applied") == KEEPALIVE_PREFERENCE)
         return response
 
@@ -217,17 +221,26 @@ class _Exchange(httpx2.AsyncByteStream):
         found: trio.socket.SocketType = self.stream.get_extra_info("socket")
         return found
 
-    async def watch(self, watchdog: Watchdog) -> None:
-        """Abort the exchange if its connection dies."""
+    async def watch(self, watchdog: Watchdog, abandon_at: float) -> None:
+        """Abort the exchange if its connection dies. Between requests, TCP keepalives would only cost traffic."""
         watchdog.on_request()
         progress = None
-        while progress is None or not watchdog.is_dead(progress):
-            await trio.sleep(POLL_S)
-            progress = measure_progress(self._socket) if self.is_sent else None
+        try:
+            while progress is None or not (watchdog.is_dead(progress) or trio.current_time() >= abandon_at):
+                await trio.sleep(POLL_S)
+                self._set_keepalive(is_on=True)
+                progress = measure_progress(self._socket) if self.is_sent else None
+        finally:
+            self._set_keepalive(is_on=False)
         with suppress(OSError):  # Discard the unsent data, which would compete with the retry.
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             self._socket.shutdown(socket.SHUT_RDWR)
         self.scope.cancel()
+
+    def _set_keepalive(self, *, is_on: bool) -> None:
+        if self.is_sent:
+            with suppress(OSError):
+                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, is_on)
 
     async def trace(self, event: str, details: dict[str, Any]) -> None:
         """Follow the request through httpcore's `trace` extension."""

@@ -6,6 +6,7 @@ No request is sent unless the server presents an unrevoked certificate of this v
 from __future__ import annotations
 
 import json
+import math
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -17,12 +18,13 @@ from urllib.parse import urlsplit
 import trio
 
 from gateway import download_api, settlement_api
+from gateway.forward import ACK_BYTES
 from gateway.upstreams.http_errors import RequestFailed
 from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from mesh.core.certificate import DeviceCertificate, parse_device_certificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
-from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
+from mesh.limits import HANDSHAKE_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_WAIT_S
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.tls import HandshakeRefused, client_context
@@ -35,6 +37,10 @@ class BadUpstream(LocalError):
 
 class UpstreamUnavailable(PeerError):
     """The service is unreachable. The request can be retried later."""
+
+
+class RequestAbandoned(UpstreamUnavailable):
+    """A large request took too long, and is to be repeated in smaller parts."""
 
 
 class UpstreamRefused(PeerError):
@@ -94,12 +100,16 @@ class SettlementClient:
         is_revoked: Callable[[int], bool] = lambda serial: False,
         on_clock: Callable[[int], None] = lambda unix_ms: None,
         on_revocation: Callable[[bytes], Awaitable[object]] | None = None,
+        long_polls: bool = False,
     ) -> None:
         """`is_revoked` is called with the server's serial before each request, and `on_clock` with its time after.
 
         `on_revocation` gets the unverified revocation that comes with a refusal, and may raise `PeerError`.
+        A client that `long_polls` exchanges no keepalives.
         """
-        self._on_clock, self._on_revocation = on_clock, on_revocation
+        self._on_clock, self._on_revocation, self._long_polls = on_clock, on_revocation, long_polls
+        self.patience_s: Callable[[int], float] = lambda size_bytes: math.inf
+        """Returns the time after which a transfer of this size raises `RequestAbandoned`."""
         self._identity = identity
         self._is_revoked = is_revoked
         self._context = client_context(identity)
@@ -124,8 +134,8 @@ class SettlementClient:
             self._context,
             body_bytes_max=UPSTREAM_BATCH_BYTES_MAX,
             check_server=self._check_server,
-            reconnects=False,
-            detects_outages=True,
+            reconnects=self._long_polls,
+            detects_outages=not self._long_polls,
         )
 
     async def heads(self) -> settlement_api.HeadsResponse:
@@ -138,7 +148,7 @@ class SettlementClient:
 
     async def post_runs(self, runs: Sequence[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         """Upload batches of entries, and return their results once the service has committed them."""
-        response = await self._request("POST", "/v1/runs", settlement_api.encode_upload(runs))
+        response = await self._request("POST", "/v1/runs", settlement_api.encode_upload(runs), len(runs) * ACK_BYTES)
         busy_s = parse_server_timing(response.headers.get("server-timing", ""))
         return replace(settlement_api.decode_upload_response(response.body, len(runs)), busy_s=busy_s)
 
@@ -149,14 +159,25 @@ class SettlementClient:
             return None
         return download_api.decode_changes(self._raise_for_status(response).body)
 
+    async def wait(self, page: download_api.ChangePage, *, metered: bool) -> bool | None:
+        """Wait for a change after `page`, other than telemetry. Return False on timeout, or None if unsupported."""
+        query = f"instance={page.instance.hex()}&since={page.next_since}&checks={page.last_check}"
+        with trio.move_on_after(UPSTREAM_WAIT_S + HANDSHAKE_S_MAX):
+            response = await self._exchange("GET", f"/v1/wait?{query}{'&metered' * metered}", b"")
+            return None if response.status == HTTPStatus.NOT_FOUND else self._raise_for_status(response).body == b"true"
+        raise UpstreamUnavailable(f"the settlement service at {self.address} did not end a long poll")
+
     async def entries(self, request: download_api.DownloadRequest) -> list[settlement_api.OfferedBatch]:
         """Download an unverified batch for each of the request's first ranges."""
-        response = await self._request("POST", "/v1/entries", download_api.encode_download_request(request))
-        return settlement_api.decode_upload(response.body)
+        body = download_api.encode_download_request(request)
+        return settlement_api.decode_upload(
+            (await self._request("POST", "/v1/entries", body, request.bytes_wanted)).body
+        )
 
     async def log_receipts(self, log_ids: Sequence[bytes]) -> settlement_api.StatementPage:
         """Fetch the acknowledgements of the first `next_since` of these logs."""
-        response = await self._request("POST", "/v1/log-receipts", settlement_api.encode_batch_request(log_ids))
+        body = settlement_api.encode_batch_request(log_ids)
+        response = await self._request("POST", "/v1/log-receipts", body, len(log_ids) * ACK_BYTES)
         return settlement_api.decode_statement_page(response.body)
 
     async def receipts(self, since: int) -> settlement_api.StatementPage:
@@ -200,19 +221,32 @@ class SettlementClient:
             raise UpstreamRefused(f"{self.address} did not return a JSON object for {path}")
         return report
 
+    async def identify(self) -> int:
+        """Return the serial of the service at this address, and close the connection."""
+        try:
+            await self._exchange("GET", "/v1/checks?since=" + "9" * 15, b"")  # An empty page, in every version.
+        finally:
+            await self.close()
+        assert self.peer is not None, "no request is sent to an unknown server"
+        return self.peer.serial
+
     async def close(self) -> None:
         """Close the connection, waiting at most a second for a graceful shutdown."""
         await self._http.close()
 
-    async def _request(self, method: str, target: str, body: bytes = b"") -> Response:
-        return self._raise_for_status(await self._exchange(method, target, body))
+    async def _request(self, method: str, target: str, body: bytes = b"", response_bytes: int = 0) -> Response:
+        patience_s = self.patience_s(len(body) + response_bytes)
+        return self._raise_for_status(await self._exchange(method, target, body, patience_s))
 
-    async def _exchange(self, method: str, target: str, body: bytes) -> Response:
+    async def _exchange(self, method: str, target: str, body: bytes, patience_s: float = math.inf) -> Response:
         request = Request(method, target, {}, body, {"content-type": CBOR} if body else {})
         await trio.sleep_until(self._paused_until)
+        abandon_at = trio.current_time() + patience_s
         try:
-            response = await self._http.send(request)
+            response = await self._http.send(request, abandon_at=abandon_at)
         except RequestFailed as error:
+            if trio.current_time() >= abandon_at:
+                raise RequestAbandoned(f"a request to {self.address} took too long") from error
             if isinstance(error.tls_error, ssl.SSLCertVerificationError):
                 raise HandshakeRefused(
                     f"the certificate of the server at {self.address} was not issued by this venue "

@@ -73,12 +73,11 @@ def measure_progress(connection: trio.socket.SocketType) -> TcpProgress | None:
 
 
 def tcp_keepalive_options() -> list[tuple[int, int, int]]:
-    """Return socket options that probe a silent server, but leave the verdict to the watchdog."""
-    options = [(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)]
-    if sys.platform == "linux":
-        options += [
-            (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _TCP_KEEPALIVE_S),
-            (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _TCP_KEEPALIVE_S),
-            (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _TCP_KEEPALIVES_MAX),
-        ]
-    return options
+    """Return socket options by which `SO_KEEPALIVE` probes a silent server, but leaves the verdict to the watchdog."""
+    if sys.platform != "linux":
+        return []
+    return [
+        (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _TCP_KEEPALIVE_S),
+        (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _TCP_KEEPALIVE_S),
+        (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _TCP_KEEPALIVES_MAX),
+    ]

@@ -20,7 +20,7 @@ from mesh import limits
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
-from mesh.core.kinds import Lane, Role
+from mesh.core.kinds import SELLING, Lane, Role
 from mesh.core.revocation import Revocations
 
 MIB: Final = 1024 * 1024
@@ -43,7 +43,7 @@ def quota_of(roles: frozenset[Role], lane: Lane) -> Quota:
         return Quota(limits.QUOTA_TELEMETRY_LOGS_MAX, limits.QUOTA_TELEMETRY_BYTES_MAX)
     return Quota(
         limits.QUOTA_OFFICE_LOGS_MAX if roles & {Role.MANAGER, Role.GATEWAY} else limits.QUOTA_CONTROL_LOGS_MAX,
-        limits.QUOTA_FORWARDER_BYTES_MAX if roles & {Role.GATEWAY, Role.READER} else limits.QUOTA_CONTROL_BYTES_MAX,
+        limits.QUOTA_FORWARDER_BYTES_MAX if roles & {Role.GATEWAY, *SELLING} else limits.QUOTA_CONTROL_BYTES_MAX,
     )
 
 

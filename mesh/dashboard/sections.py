@@ -203,7 +203,7 @@ def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
         return tag("mark", "No contact yet" if heard_ms is None else f"Silent since {clock(report, heard_ms)}")
     if gateway.uplink_up is False:
         return tag("mark", "Cannot upload" + ("" if down_ms is None else f" since {clock(report, down_ms)}"))
-    return "Online" if gateway.uplink_up else "Running; no upload reported yet"
+    return "Online" if gateway.uplink_up else "Standby" if gateway.is_standby else "Running; no upload reported yet"
 
 
 def couriers(report: NightReport) -> Markup | None:

@@ -13,8 +13,10 @@ _ON_SITE_WAIT_S: Final = 5.0
 
 
 class LedgerLink(Protocol):
-    problem: str
-    """Why the office is not in sync with the ledger. Empty if it is, or if it has no address."""
+    @property
+    def problem(self) -> str:
+        """Why the office is not in sync with the ledger. Empty if it is, if it has no address, or on standby."""
+        ...
 
     async def sync(self) -> bool:
         """Wait until the office and the ledger have each other's entries. Return False if that fails."""

@@ -6,6 +6,8 @@ from mesh.testing.command.packaged import find_scenario
 from mesh.testing.invariants.reachability import ReachabilityProbe, reachable_groups, write_markers
 from mesh.testing.run import play
 from mesh.testing.venue_sim.world import POWER_ON_S, World
+from tests.simulators.uplink.episodes import EPISODES
+from tests.simulators.uplink.run import check_uplinks
 from tests.support.tiers import seed_sweep
 
 SCENARIO = find_scenario("every-path")
@@ -48,3 +50,8 @@ def test_device_that_ignores_a_path_is_reported(world):
     probe = ReachabilityProbe(world)
     world.clock.run_until(world.clock.now + 10)
     assert "office can reach bar lake 1, but lacks entries that it has" in probe.problems()
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 501), quick=0, in_ci=len(EPISODES), keep=[10, 12, 32]))
+def test_every_site_keeps_one_working_uplink(seed):
+    assert check_uplinks(seed) is None

@@ -58,7 +58,8 @@ def sales_minor(directory):
 def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_path, stack):
     """The bar runs 73e99c44, which must accept the new configuration fields and this signer."""
     office = create_office(tmp_path / "event")
-    run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:1")  # The gateway's own ledger takes precedence.
+    edited = run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:1")  # The gateway's own ledger goes first.
+    assert "WARNING: this office does not reach the ledger" in edited
     both, directory = enrol(office, "Gate", "gateway", "settlement"), tmp_path / "bar"
     roles = ("--role=reader", "--role=till")
     run_ok(VENUE, "enrol", "Käsebar", *roles, "--zone=north", "--venue", office, "--device", directory)
@@ -145,7 +146,7 @@ def test_running_gateway_follows_the_address_in_the_venue_configuration(tmp_path
     assert "no ledger was found" in bar.program.first("warning")["text"]
     for order in ("topup 20", "sale 4"):
         with start_settlement(ledger) as service:
-            run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:{port_of(service)}")
+            assert "WARNING" not in run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:{port_of(service)}")
             run_ok(VENUE, "publish", "--venue", office, "--no-mdns", "--interface", HOST, peer_option(bar.program))
             settle(bar, order)
     assert sales_minor(ledger) == 400

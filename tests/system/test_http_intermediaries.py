@@ -111,7 +111,7 @@ def test_sites_behind_a_proxy_converge_through_a_failover(tmp_path, tinyproxy, u
         address = stack.enter_context(start_settlement(home)).until("ready")["address"]
         east, west = bars = [Reader(enrol(office, name, "reader"), stack) for name in ("East", "West")]
         for bar in bars:
-            bar.start(f"--upstream={address}", nfc=False)
+            bar.start(f"--upstream={address}", "--no-heartbeats", nfc=False)
         eventually(lambda: digest(east) == digest(west))
         for fault, bar in ((replica.lag, east), (replica.fail_over, west)):
             fault()

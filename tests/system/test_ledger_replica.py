@@ -6,7 +6,6 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from gateway.forwarding import office_uplink
 from mesh.payments.service.status_socket import connect_status
 from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
@@ -41,6 +40,7 @@ def test_sites_that_share_only_the_ledger_decline_each_others_clones(tmp_path, p
             hosts[site] = place.host(site, "internet")
             place.isolate(hosts[site])
             options = (f"--upstream=https://{address}", f"--device=udp:127.0.0.1:{NFC_PORT}", "--json")
+            options += ("--no-heartbeats",)  # Some would always be on their way, so that the digests differ.
             directory = enrol(office, site, "reader", "till")
             bars[site] = stack.enter_context(hosts[site].program(READER, "run", "--dir", directory, *options))
         for bar in bars.values():
@@ -101,14 +101,13 @@ def test_remote_office_publishes_and_fetches_through_the_ledger(tmp_path):
         assert failed.returncode and "Not synced with the ledger" in failed.stdout and "Published" not in failed.stdout
 
 
-def test_office_settles_for_a_bar_while_no_gateway_runs(tmp_path, monkeypatch):
-    monkeypatch.setattr(office_uplink, "_OVERDUE_S", 0.0)
+def test_office_settles_for_a_bar_while_no_gateway_runs(tmp_path):
     office = create_office(tmp_path / "office")
     with ExitStack() as stack:
         service = stack.enter_context(start_settlement(enrol(office, "ledger", "settlement")))
         bar = Reader(enrol(office, "Bar", "reader"), stack)
         run_ok(TAPMESH, "venue", "edit", "--venue", office, "--ledger", service.until("ready")["address"])
-        stack.enter_context(running_office(office, [Endpoint(HOST, port_of(bar.start(nfc=False)))]))
+        stack.enter_context(running_office(office, [Endpoint(HOST, port_of(bar.start("--no-uplink", nfc=False)))]))
         bar.request("float 100")
         eventually(lambda: is_settled(bar))
 

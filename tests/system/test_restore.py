@@ -7,12 +7,10 @@ import pytest
 
 from gateway.forwarding.epochs import OVERDUE_S
 from gateway.settlement_api import SuccessionRefused, SuccessionRequest
-from gateway.upstreams.settlement import SettlementClient
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import STORE_EPOCHS_MAX
 from mesh.payments.formats.succession import sign_succession
 from mesh.payments.running.device import open_device
-from mesh.shell.identity.keys import load_identity
 from tests.support.factory import Venue
 from tests.support.settlement.uplink import Site
 
@@ -130,11 +128,6 @@ async def test_service_abandons_its_epoch_only_for_its_own_signature(site):
 
 
 async def test_bad_succession_requests_are_refused(site):
-    courier = load_identity(site.venue.device("courier", Role.COURIER).write_directory(site.directory / "courier"))
     async with site.serving():
         with pytest.raises(SuccessionRefused, match=r"400.*16 bytes"):
             await site.client.succession(SuccessionRequest(epochs=(b"short",)))
-        client = SettlementClient(courier, site.client.address)
-        with pytest.raises(SuccessionRefused, match="403"):
-            await client.succession(SuccessionRequest())
-        await client.close()

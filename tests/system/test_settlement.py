@@ -85,7 +85,7 @@ async def test_malformed_report_raises_upstream_refused(
 async def test_client_waits_as_long_as_the_service_asks(world, mock_clock, monkeypatch):
     mock_clock.autojump_threshold, times = 0, []
 
-    async def send(*_):
+    async def send(*_, **deadlines):
         times.append(trio.current_time())
         return Response(HTTPStatus.SERVICE_UNAVAILABLE, "", b"", headers={"retry-after": "40"})
 
@@ -221,17 +221,9 @@ async def answer_over(context: ssl.SSLContext, address: str) -> bytes:
         await trio.aclose_forcefully(stream)
 
 
-async def test_courier_may_look_but_not_post(world: World) -> None:
-    world.device("courier", Role.COURIER)
-    with world.service() as service:
-        async with connected(world, "courier", service.until("ready")["address"]) as client:
-            with pytest.raises(UpstreamRefused, match="neither gateway nor reader"):
-                await client.post_runs(batches_of(night(world.venue)))
-            assert (await client.heads()).logs == ()
-
-
-async def test_reader_with_an_upstream_may_post(world: World) -> None:
-    world.device("bar with a cable", Role.READER)
+@pytest.mark.parametrize("role", [Role.READER, Role.TILL, Role.COURIER])
+async def test_any_device_may_post(world: World, role: Role) -> None:
+    world.device("bar with a cable", role)
     with world.service() as service:
         async with connected(world, "bar with a cable", service.until("ready")["address"]) as client:
             assert await send_all(client, batches_of(night(world.venue)), 8) == 75

@@ -82,7 +82,7 @@ def test_bar_joins_and_settles_without_ipv4_and_then_restarts_without_multicast(
 def test_ledger_in_a_gateway_stays_reachable_when_the_address_of_its_interface_expires(place, start, office):
     laptop, board = place.host("laptop", "hall"), place.host("board", "hall")
     gate, home = enrol(office, "Gate", "gateway", "settlement"), enrol(office, "Bar", "reader", "gateway")
-    gateway = start(laptop, GATEWAY, gate, "--interface", laptop.address)
+    gateway = start(laptop, GATEWAY, gate, "--interface", laptop.address, "--no-heartbeats")  # Or the bar stands by.
     bar = start(board, READER, home)
     bar.request("float 50", "drawer")
     eventually(lambda: len(LedgerAddressCache(home).serials) == 2)

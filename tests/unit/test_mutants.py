@@ -32,7 +32,7 @@ def test_mutant_applies_to_this_tree_and_names_tests_that_there_are(path: Path, 
     for hunk in mutant.hunks:
         compile((tmp_path / hunk.path).read_text(encoding="utf-8"), hunk.path, "exec")
     for test in mutant.tests:
-        file, _, name = test.partition("::")
+        file, _, name = test.partition("[")[0].partition("::")
         assert re.search(rf"^(async )?def {name or 'test_'}", (TREE / file).read_text(encoding="utf-8"), re.MULTILINE)
 
 

@@ -175,6 +175,7 @@ def sync_with_devices(
         as_json=False,
         until_eof=False,
         heartbeats=False,
+        uplink=False,  # The publication runs its own.
     )
     output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
     with tracking_sync(lambda: bool(publication.reached)):

@@ -17,6 +17,7 @@ from gateway.office.commands.limits import limits_command
 from gateway.office.commands.publish import moved, publish, sync_registry, warn_if_restored
 from gateway.office.commands.revoke import found_command, retire_command, revoke_command, rotate_command
 from gateway.office.commands.vouchers import vouchers
+from gateway.office.ledger_check import check_ledger_address
 from gateway.office.text.office_warnings import chip_limit_lines
 from gateway.office.text.settings import configuration_lines, optional_setting_lines
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
@@ -270,6 +271,8 @@ def edit(venue: Path, **options: Any) -> None:
     echo_lines(configuration_lines(result.config))
     if result.notes:
         echo_lines(["", *result.notes])
+    if warning := trio.run(check_ledger_address, venue, typed["ledger"]):
+        echo_lines(["", f"WARNING: {warning} before you publish it."])
     if pin := result.pin:
         echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
 

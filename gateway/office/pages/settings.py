@@ -10,6 +10,7 @@ import trio
 
 from gateway.guest_page.settings import Organiser, make_settings
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.ledger_check import check_ledger_address
 from gateway.office.text.keys import describe_setting, describe_waiting, key_warnings
 from gateway.office.text.office_warnings import chip_limit_lines
 from gateway.office.text.settings import describe_value, format_input
@@ -136,7 +137,11 @@ def change_venue(form: Submission) -> Done:
 
 @routes.action("/settings/ledger", "Saving the ledger's address")
 def change_ledger(form: Submission) -> Done:
-    return _apply(form, SettingsChange(typed=_edited(form, "ledger")))
+    typed = _edited(form, "ledger")
+    if warning := trio.run(check_ledger_address, form.venue, typed.get("ledger")):
+        lines = [advise(Caution("WARNING: "), f"{warning}. Devices keep any address that works.")]
+        form.confirm("text_preview.html", button="Save it anyway", title="The ledger does not respond", lines=lines)
+    return _apply(form, SettingsChange(typed=typed))
 
 
 @routes.action("/settings/guest-page", "Writing the guest page's settings")

@@ -10,6 +10,7 @@ from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch
+from mesh.core.kinds import Lane
 from mesh.device.chunks import signed_prefix
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_SEQ_MAX
 from mesh.replication.priority import Priority, initial_priority, sort_for_transfer
@@ -29,6 +30,15 @@ class LedgerReplica:
         logs = tuple(self._describe(self._logs.by_id[log_id], serial) for log_id in order)
         next_since, more = page[-1].changed if page else since, len(changed) > len(page)
         return api.ChangePage(self._rows.epoch, instance, next_since, more, self._checks.last_change(), logs)
+
+    def has_changed(self, since: int, checks: int, metered_serial: int | None) -> bool:
+        """True if there is more than new telemetry after these cursors. A metered device needs only essential logs."""
+        logs = (log for log in self._logs.changed_since(since) if log.genesis.lane is not Lane.TELEMETRY)
+        needed = (metered_serial is None or self._describe(log, metered_serial).is_essential for log in logs)
+        return self._checks.last_change() != checks or any(needed)
+
+    def is_telemetry(self, log_id: bytes) -> bool:
+        return self._logs.by_id[log_id].genesis.lane is Lane.TELEMETRY
 
     def _priority(self, log: LedgerLog) -> Priority:
         return initial_priority(log.genesis) if self._logs.is_fully_trusted(log) else Priority.QUARANTINE

@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from gateway.settlement.api.admission import RequestAdmission
-from gateway.settlement.api.service import FORWARDING_ROLES, SettlementService, error_response, revoked_message
+from gateway.settlement.api.service import SettlementService, error_response, revoked_message
 from gateway.settlement.storage.contacts import ContactLog
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -144,10 +144,10 @@ async def _serve_requests(
     slot: Slot,
 ) -> None:
     async def handle(request: Request) -> Response:
-        if peer.roles & FORWARDING_ROLES and peer.serial not in service.revoked:
+        if peer.roles != {Role.MANAGER} and peer.serial not in service.revoked:
             contacts.record(peer.serial)
-        # The report does not use the ledger's thread, and must not hold a turn that an upload is waiting for.
-        turn = nullcontext() if request.path == "/v1/ledger" else admission.turn(peer.serial)
+        # These take long without using the ledger's thread, and must not hold a turn that an upload is waiting for.
+        turn = nullcontext() if request.path in {"/v1/ledger", "/v1/wait"} else admission.turn(peer.serial)
         try:
             async with turn:
                 return await service.handle(request, peer)

@@ -8,6 +8,7 @@
 | ``POST /v1/log-receipts`` | CBOR: acknowledgements of the listed logs |
 | ``POST /v1/entries`` | CBOR: a batch for each requested range of a log |
 | ``GET /v1/changes?instance=I&since=N`` | CBOR: the heads of changed logs, in transfer order |
+| ``GET /v1/wait?instance=I&since=N&checks=C`` | JSON, as a long poll: whether there are such changes |
 | ``GET /v1/heads`` | CBOR: the heads of all logs |
 | ``GET /v1/manager-heads`` | CBOR: the heads of the managers' control logs |
 | ``GET /v1/receipts?since=N`` | CBOR: acknowledgements of changed logs |
@@ -16,8 +17,7 @@
 | ``GET /v1/ledger`` | JSON: totals, double spends, untrusted logs and quarantined entries |
 | ``GET /v1/status`` | JSON: the service's name, epoch and counts |
 
-Any unrevoked device of the venue may GET. Only gateways, readers and managers may POST.
-Errors are JSON ``{"error": message}``.
+Any unrevoked device of the venue may use them all. Errors are JSON ``{"error": message}``.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from http import HTTPStatus
 from types import MappingProxyType
 from typing import Final, TypeVar
@@ -46,10 +47,9 @@ from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.reports.report import status_report
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import verify_signature
-from mesh.core.kinds import Role
 from mesh.core.signing import SignStatement
 from mesh.errors import PeerError, StorageError
-from mesh.limits import ACK_QUARANTINED_IDS_MAX, ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.limits import ACK_QUARANTINED_IDS_MAX, ACKS_PER_RESPONSE_MAX, UPSTREAM_WAIT_S, VERIFY_ENTRIES_PER_STEP_MAX
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.payments.formats.acknowledgement_batch import AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.payments.formats.fiscal_mark import sign_mark
@@ -58,10 +58,9 @@ from mesh.payments.formats.succession import sign_succession
 from mesh.ports import StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 
-FORWARDING_ROLES: Final = frozenset({Role.GATEWAY, Role.READER})
-_POSTING_ROLES: Final = FORWARDING_ROLES | {Role.MANAGER}
 _GET_PATHS: Final = frozenset(
-    f"/v1/{name}" for name in ("changes", "heads", "manager-heads", "receipts", "checks", "marks", "ledger", "status")
+    f"/v1/{name}"
+    for name in ("changes", "wait", "heads", "manager-heads", "receipts", "checks", "marks", "ledger", "status")
 )
 _POST_PATHS: Final = frozenset(
     {"/v1/runs", "/v1/succession", "/v1/acknowledgements", "/v1/log-receipts", "/v1/entries"}
@@ -115,6 +114,7 @@ class SettlementService:
         self._limiter = trio.CapacityLimiter(1)
         self._acks_limiter = trio.CapacityLimiter(1)
         self._new_entries = trio.Event()
+        self._changed = trio.Event()
         self._on_upload = on_upload
         self.revoked = ledger.revoked_serials()
         """The serial numbers of the devices known to be revoked."""
@@ -129,8 +129,8 @@ class SettlementService:
         match request.method, request.path:
             case "POST", path if path in _POST_PATHS:
                 return await self._post(request, peer)
-            case "GET", "/v1/changes":
-                return await self._get_changes(request, peer)
+            case "GET", "/v1/changes" | "/v1/wait":
+                return await (self._wait if request.path == "/v1/wait" else self._get_changes)(request, peer)
             case "GET", "/v1/heads" | "/v1/manager-heads":
                 return await self._get_heads(request)
             case "GET", "/v1/receipts":
@@ -172,14 +172,13 @@ class SettlementService:
         # Use a separate thread, so that uploads do not wait for verification.
         checked = await trio.to_thread.run_sync(check_signatures, work)
         await self._in_thread(lambda: self._ledger.mark_all_verified(checked))
+        self._end_long_polls()
+
+    def _end_long_polls(self) -> None:
+        self._changed.set()
+        self._changed = trio.Event()
 
     async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
-        if not peer.roles & _POSTING_ROLES:
-            return error_response(
-                HTTPStatus.FORBIDDEN,
-                f"{peer.name!r} may not post entries here: it is neither gateway nor reader nor manager. Nothing "
-                f"was stored; a gateway must forward its entries",
-            )
         if request.path == "/v1/succession":
             return await self._post_succession(request)
         if request.path == "/v1/acknowledgements":
@@ -200,6 +199,7 @@ class SettlementService:
             return error_response(HTTPStatus.BAD_REQUEST, f"the upload cannot be read, nothing was stored: {error}")
         results, revoked, commit_s = await self._in_thread(lambda: self._accept(batches))
         self._new_entries.set()
+        self._end_long_polls()
         newly_revoked, self.revoked = revoked - self.revoked, revoked
         if newly_revoked:
             self.on_revoked(newly_revoked)
@@ -207,7 +207,7 @@ class SettlementService:
         accepted = [
             batch.log_id
             for batch, result in zip(batches, results, strict=True)
-            if result.code is api.BatchStatus.ACCEPTED
+            if result.code is api.BatchStatus.ACCEPTED and not self._ledger.replica.is_telemetry(batch.log_id)
         ]
         states = await self._in_thread(lambda: self._ledger.head_states(accepted[:ACKS_PER_RESPONSE_MAX]))
         acks = self._sign(states[:ACKS_PER_RESPONSE_MAX])
@@ -254,6 +254,20 @@ class SettlementService:
         cursor = since if request.query.get("instance") == self._instance.hex() else 0
         page = await self.read(lambda ledger: ledger.replica.changes(self._instance, cursor, peer.serial))
         return Response(HTTPStatus.OK, CBOR, download_api.encode_changes(page))
+
+    async def _wait(self, request: Request, peer: DeviceCertificate) -> Response:
+        since, checks = _parse_since(request), _parse_since(request, "checks")
+        if since is None or checks is None:
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+        metered_serial = peer.serial if "metered" in request.query else None
+        has_changed = partial(self._ledger.replica.has_changed, since, checks, metered_serial)
+        with trio.move_on_after(UPSTREAM_WAIT_S) as waiting:
+            while request.query.get("instance") == self._instance.hex():
+                changed = self._changed
+                if await self._in_thread(has_changed):
+                    break
+                await changed.wait()
+        return Response(HTTPStatus.OK, JSON, json.dumps(not waiting.cancelled_caught).encode())
 
     async def _get_acks(self, request: Request) -> Response:
         since = _parse_since(request)
@@ -318,8 +332,8 @@ class SettlementService:
         return result
 
 
-def _parse_since(request: Request) -> int | None:
-    since = request.query.get("since") or "0"
+def _parse_since(request: Request, name: str = "since") -> int | None:
+    since = request.query.get(name) or "0"
     return int(since) if since.isascii() and since.isdigit() and len(since) < 16 else None
 
 

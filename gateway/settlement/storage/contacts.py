@@ -1,6 +1,6 @@
 """When each forwarding device last sent the service a request, by the service's clock.
 
-An idle uplink polls every second, so this tells an idle device from a dead one. It is advice for the operator and not
+An idle uplink renews its long poll, so this tells an idle device from a dead one. It is advice for the operator and not
 part of the ledger. Beside a SQLite ledger, ``contacts.json`` is replaced every few seconds without a sync, and an
 unreadable one counts as empty. On PostgreSQL the contacts are published with the lease.
 """

@@ -27,6 +27,8 @@ EARLY_REFILL_INTERVALS: Final = 4
 """After the burst, a device may write one early heartbeat in this many intervals."""
 PHONE_INTERVAL_SHARE: Final = 0.25
 """A phone gets a new heartbeat if the last one is older than this share of the interval."""
+METERED_SLOWDOWN: Final = 4
+"""Heartbeats are most of what an idle uplink carries."""
 QUOTA_SHARE_MAX: Final = 0.7
 _DOUBLING_BYTES: Final = MIB
 """The shortest interval doubles with each such amount of the device's telemetry."""
@@ -47,8 +49,8 @@ def steady_interval_s(devices: int, telemetry_bytes: int = 0) -> int:
 class HeartbeatSchedule:
     """The schedule of one process. `usage` is the live usage of its telemetry lane; times are monotonic seconds."""
 
-    def __init__(self, usage: Usage, now_s: float) -> None:
-        self._usage = usage
+    def __init__(self, usage: Usage, now_s: float, *, is_metered: bool = False) -> None:
+        self._usage, self._slowdown = usage, METERED_SLOWDOWN if is_metered else 1
         self._periodic_s = now_s + FIRST_DELAY_S * 2.0 ** (len(usage.logs) // _DOUBLING_LOGS)
         self._early_s = math.inf
         self._interval_s = 0
@@ -79,7 +81,8 @@ class HeartbeatSchedule:
         self._tokens = min(EARLY_BURST_MAX, self._tokens + (now_s - self._written_s) / self._refill_s)
         self._tokens -= now_s < self._periodic_s
         self._steady_s = steady_interval_s(devices, self._usage.size_bytes)
-        self._interval_s = min(self._steady_s, 2 * self._interval_s or steady_interval_s(0, self._usage.size_bytes))
+        longest_s = min(HEARTBEAT_INTERVAL_S_MAX, self._slowdown * self._steady_s)
+        self._interval_s = min(longest_s, 2 * self._interval_s or steady_interval_s(0, self._usage.size_bytes))
         self._written_s, self._periodic_s, self._early_s = now_s, now_s + self._interval_s, math.inf
         return self._interval_s
 

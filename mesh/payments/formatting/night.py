@@ -199,7 +199,7 @@ def _gateway_table(gateways: Sequence[Gateway], wording: Wording) -> list[str]:
 
 def _uplink_text(gateway: Gateway, wording: Wording) -> str:
     if gateway.uplink_up is None or not gateway.presence.is_active:
-        return "Unknown"
+        return "Standby" if gateway.is_standby and gateway.presence.is_active else "Unknown"
     since = "" if gateway.uplink_down_since_ms is None else f" since {wording.clock(gateway.uplink_down_since_ms)}"
     return "Connected" if gateway.uplink_up else f"Cannot upload{since}"
 

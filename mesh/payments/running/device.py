@@ -25,7 +25,7 @@ from mesh.limits import QUOTA_STOP_SHARE
 from mesh.payments.device.closing import ReaderNight
 from mesh.payments.device.neighbours import Neighbours
 from mesh.payments.device.proofs import SignedTap, find_signed_tap
-from mesh.payments.entries.fields import TIME_MS
+from mesh.payments.entries.fields import BODY, KIND, TIME_MS
 from mesh.payments.running import notices
 from mesh.payments.running.faults import Faults
 from mesh.payments.running.history import OwnHistory, note_missing_store
@@ -126,7 +126,11 @@ class Device(Host):
         self.upstreams: Callable[[], Awaitable[Sequence[UpstreamHealth]]] | None = None
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
-        """This device's own connections to settlement services."""
+        """This device's own connection to the ledger, unless it is on standby."""
+        self.newest_own: dict[int, bytes] = {}
+        """The body of this device's newest entry of each kind, outside the money lane."""
+        self.reports_heard = 0
+        """A counter that rises with each health report or confirmation. Unlike heartbeats, they are sent at once."""
         self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
         self.alerts.add_source(
             lambda: revocation_alerts(self.certificate, self.node.revocations, self.identity.directory)
@@ -231,6 +235,10 @@ class Device(Host):
 
     def _on_accepted(self, accepted: events.Accepted) -> None:
         batch = accepted.run
+        if accepted.genesis.lane is not Lane.MONEY:
+            bodies = {fields[KIND]: fields[BODY] for fields in batch.fields}
+            self.reports_heard += Kind.HEALTH in bodies or Kind.CONFIRMATION in bodies
+            self.newest_own |= bodies if batch.log_id in self.own_logs else {}
         if not accepted.on_disk:
             with self.views.changing:
                 self.heard(batch)

@@ -8,6 +8,7 @@ import trio
 
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft
+from mesh.limits import HEARTBEAT_INTERVAL_S_MAX, UPSTREAM_IDLE_S
 from mesh.payments.device.clock_readings import has_moved
 from mesh.payments.device.heartbeat_schedule import HeartbeatSchedule
 from mesh.payments.device.neighbours import CLOCK_NOISE_MS
@@ -28,9 +29,9 @@ _OFFICE_ROLES: Final = frozenset({Role.MANAGER, Role.SETTLEMENT})
 class HeartbeatWriter:
     """Writes a heartbeat when one is due, or soon after the previous one has become misleading."""
 
-    def __init__(self, device: Device) -> None:
+    def __init__(self, device: Device, *, is_metered: bool = False) -> None:
         self._device = device
-        self._schedule = HeartbeatSchedule(device.usage(Lane.TELEMETRY), trio.current_time())
+        self._schedule = HeartbeatSchedule(device.usage(Lane.TELEMETRY), trio.current_time(), is_metered=is_metered)
         self._previous: Heartbeat | None = None
         self._previous_clocks: tuple[ClockOffset, ...] = ()
         self._down_since_s: float | None = None
@@ -64,6 +65,8 @@ class HeartbeatWriter:
             or any(contact.type is ContactType.LOST and contact.party in linked for contact in previous.contacts)
             or (bool(linked) and not previous.links)
             or was_down != (self._down_since_s is not None)
+            or (previous.uplink is None) == bool(device.uplinks)
+            or not device.neighbours.carriers.isdisjoint(linked ^ {link.peer for link in previous.links})
             or previous.zone != device.node.zone
             or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
             or has_moved(self._previous_clocks, self._clocks())
@@ -86,8 +89,13 @@ class HeartbeatWriter:
             for other in device.devices.all()
             if other.roles - _OFFICE_ROLES and other.serial not in device.trust.revocations
         ]
+        # An idle uplink delays a heartbeat on its way to the ledger, and again from there to another site.
+        uplinks = [log.device for log in device.views.heartbeats.logs() if log.newest.uplink]
+        uplinks += [device.certificate] if device.uplinks else []
+        is_relayed = any(Role.SETTLEMENT not in one.roles for one in uplinks)
+        next_s = self._schedule.advance(len(on_site), now_s) + (2 * UPSTREAM_IDLE_S if is_relayed else 0)
         return Heartbeat(
-            next_s=self._schedule.advance(len(on_site), now_s),
+            next_s=min(next_s, HEARTBEAT_INTERVAL_S_MAX),
             zone=device.node.zone,
             skew_s=self._skew_s(),
             links=tuple(map(PeerLink._make, lags.items())),

@@ -33,7 +33,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
-from mesh.limits import ZONE_CHARS_MAX
+from mesh.limits import UPSTREAM_POLL_S, ZONE_CHARS_MAX
 from mesh.payments.device.neighbours import RELEASE_MS
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.running.notices import DeviceNotice, ForkDetected, PeerInSync
@@ -110,6 +110,7 @@ class ProgramOptions:
     own_catalogue: Mapping[str, str] | None = None
     """The venue's own translation, for the courier page. It is not an option either."""
     metered: bool = False
+    uplink: bool = True
 
     def settings(self, *, one_shot: bool = False) -> NetworkSettings:
         """Return the network settings. Without --listen, a program keeps a default port, and a command takes any."""
@@ -184,6 +185,11 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
             help=f"Serve the page for staff phones at HOST:PORT [without a value: {ACCESS_POINT[0]}].",
         ),
         click.option("--upstream", "upstreams", multiple=True, help=UPSTREAM_HELP),
+        click.option(
+            "--uplink/--no-uplink",
+            default=True,
+            help="Connect to the ledger whenever no other device of this site does [default: yes].",
+        ),
         click.option(
             "--metered/--no-metered",
             help="Download revocations, settings and proofs from the ledger, but not other sites' sales [default: no].",
@@ -330,8 +336,7 @@ async def _run(
             monitor_device(monitor, device, has_network=options.network)
             if options.phones is not None:
                 nursery.start_soon(load_service("phones"), program, options.phones)
-            if options.upstreams or (options.program in _FORWARDS_BESIDE and Role.GATEWAY in device.certificate.roles):
-                nursery.start_soon(load_service("upstreams"), program, options.upstreams)
+            start_forwarding(program, nursery)
             nursery.start_soon(watch_free_space, device)
             nursery.start_soon(_keep_time, program)
             if options.heartbeats:
@@ -344,12 +349,33 @@ async def _run(
             nursery.cancel_scope.cancel()
 
 
+def start_forwarding(program: Program, nursery: trio.Nursery) -> None:
+    """Start the uplink and the backends. A device that is not set up for either waits for the ledger's address."""
+    options, roles = program.options, program.device.certificate.roles
+    if options.upstreams or (options.program in _FORWARDS_BESIDE and Role.GATEWAY in roles):
+        nursery.start_soon(load_service("upstreams"), program, options.upstreams)
+    # In another program, a reader's acknowledgements would make its closed bar count as open.
+    elif options.program == "reader" or (options.program != "gateway" and not roles & SELLING):
+        nursery.start_soon(_forward_once_configured, program)
+
+
+async def _forward_once_configured(program: Program) -> None:
+    options, device = program.options, program.device
+    if options.uplink and options.network and not options.separate_zones:
+        await program.ready.wait()
+        while (config := device.venue.document()) is None or not config.ledger:  # noqa: ASYNC110
+            await trio.sleep(UPSTREAM_POLL_S)
+        await device.precedence.yield_to_tap()
+        forward = await device.surroundings.in_thread(partial(load_service, "upstreams"))  # Imports would delay a tap.
+        await forward(program, ())
+
+
 async def report_state(program: Program) -> None:
     """Publish the device's heartbeats and faults until the program begins to shut down."""
     with program.reporting:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(publish_health, program.device)
-            nursery.start_soon(HeartbeatWriter(program.device).run)
+            nursery.start_soon(HeartbeatWriter(program.device, is_metered=program.options.metered).run)
 
 
 async def _keep_time(program: Program) -> None:

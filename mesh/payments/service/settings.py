@@ -97,6 +97,7 @@ SETTING_SPECS: Final = (
     SettingSpec("ledger_listen", "ledger_listen", SettingType.ADDRESS, "address of a gateway's own ledger"),
     SettingSpec("fiscal_metrics", "fiscal_metrics", SettingType.ADDRESS, "the fiscal agent's address for metrics"),
     SettingSpec("patience", "patience_s", SettingType.TEXT, "response timeout of the fiscal agent, in seconds"),
+    SettingSpec("uplink", "uplink", SettingType.YES_NO, "connect to the ledger; off keeps the device off the internet"),
     SettingSpec("metered", "metered", SettingType.YES_NO, "do not download other sites' sales from the ledger"),
     SettingSpec("upstream", "upstreams", SettingType.TEXTS, "settlement services and backends to forward to"),
 )

@@ -113,6 +113,7 @@ class StatusReporter:
                 "trouble": health.trouble,
                 "to_download": health.to_download,
                 "omitted": health.omitted,
+                "standby": health.standby,
             }
             for health in found
         ]

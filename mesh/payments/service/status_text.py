@@ -110,6 +110,9 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
 
 def _upstream(item: StatusDocument) -> Iterator[str]:
     refused = f", {len(item['refused'])} refused" if item["refused"] else ""
+    if (carrier := item.get("standby")) is not None:
+        yield f"Upstream on standby{carrier and f' for {printable(carrier)}'}: {item['upstream']}"
+        return
     state = "" if item["reached"] else " NOT REACHED"
     yield f"Upstream{state}: {item['remaining']:,} to upload{refused}, {item['upstream']}"
     if item.get("to_download"):

@@ -3,9 +3,11 @@
 import os
 import secrets
 import socket
+import sys
 from contextlib import contextmanager
 
 from gateway.cli import gateway
+from mesh.cli import main
 from tests.support.processes.daemons import Daemon
 from tests.support.processes.programs import free_tcp_ports
 from tests.support.processes.subcommand import run_subcommand
@@ -16,6 +18,7 @@ BACKENDS = {"riverside": (7451, 9451), "harbour": (7452, 9452), "meadow": (7453,
 """The `listen` and `metrics` ports of each venue in the configuration."""
 DOMAIN = ".localhost"
 GATEWAY_WITH_NAMES = "tests.support.network.load_balancer:gateway_with_names"
+VENUE_WITH_NAMES = "tests.support.network.load_balancer:venue_with_names"
 _system_getaddrinfo = socket.getaddrinfo
 
 
@@ -28,6 +31,11 @@ def getaddrinfo(host, *arguments, **options):
 def gateway_with_names():
     socket.getaddrinfo = getaddrinfo
     run_subcommand(gateway)
+
+
+def venue_with_names():
+    socket.getaddrinfo = getaddrinfo
+    main(["venue", *sys.argv[1:]])
 
 
 class LoadBalancer:

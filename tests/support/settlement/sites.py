@@ -71,7 +71,7 @@ class Site:
     def _now(self):
         return self.now
 
-    async def send(self, request):
+    async def send(self, request, **deadlines):
         path, _, query = request.path.partition("?")
         request = replace(request, path=path, query=dict(parse_qsl(query)))
         response = await self._sites.service.handle(request, self.device.certificate)

@@ -223,22 +223,41 @@ def test_upload_never_exceeds_the_size_limit():
     assert UPSTREAM_BATCH_BYTES_MAX - 300_000 < size <= UPSTREAM_BATCH_BYTES_MAX
 
 
-@pytest.mark.parametrize(("bytes_per_s", "final_kib"), [(125_000, 1024), (12_500, 64), (4000, 32), (50_000_000, 8192)])
-def test_upload_size_adapts_to_the_link(bytes_per_s, final_kib):
+def paced(bytes_per_s, latency_s=0.0, busy_s=0.0):
     pace = UploadPacer()
-    for _ in range(10):
-        pace.took(pace.bytes_wanted, pace.bytes_wanted / bytes_per_s)
-    assert pace.bytes_wanted == final_kib * 1024
+    pace.latency_s = latency_s
+    for _ in range(30):
+        pace.took(pace.bytes_wanted, pace.bytes_wanted / bytes_per_s + latency_s + busy_s, busy_s)
+    return pace
 
 
-def test_lost_upload_halves_the_size_and_a_partial_one_does_not_grow_it():
-    forwarder = Forwarder(Random(1))
-    for _ in range(10):
-        forwarder.pace.took(forwarder.pace.bytes_wanted, 0.1)
-    largest = forwarder.pace.bytes_wanted
+@pytest.mark.parametrize(("latency_s", "busy_s"), [(0, 0), (1.5, 0), (0, 7)])
+@pytest.mark.parametrize(("bytes_per_s", "size"), [(125_000, 125_000), (4000, 8192), (50_000_000, 8 * 2**20)])
+def test_request_takes_a_second_to_transfer(bytes_per_s, size, latency_s, busy_s):
+    assert paced(bytes_per_s, latency_s, busy_s).bytes_wanted == pytest.approx(size, rel=0.01)
+
+
+def test_size_shrinks_in_proportion_and_a_small_request_does_not_grow_it():
+    pace = paced(2**20)
+    pace.took(1000, 0.1)
+    assert pace.bytes_wanted == 2**20
+    pace.took(2**20, 16)
+    assert pace.bytes_wanted == 2**16
+
+
+def test_backlog_begins_small_after_a_pause_or_a_failure():
+    forwarder, rested = Forwarder(Random(1)), paced(2**20)
+    forwarder.pace = paced(2**20)
     forwarder.failed()
-    forwarder.pace.took(1000, 0.1)
-    assert forwarder.pace.bytes_wanted == largest // 2
+    for _ in range(7):
+        rested.rest()
+    assert forwarder.pace.bytes_wanted == rested.bytes_wanted == UploadPacer().bytes_wanted
+
+
+def test_only_a_request_that_could_be_smaller_is_abandoned():
+    assert paced(2**20).patience_s(2**20) < 3
+    assert paced(2**20, busy_s=7).patience_s(2**20) > 4 * 7
+    assert paced(2**20).patience_s(1000) == UploadPacer().patience_s(2**20) == float("inf")
 
 
 def test_acknowledgements_are_published_on_change_and_never_for_control_logs():

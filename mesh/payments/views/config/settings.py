@@ -143,8 +143,8 @@ class OptionalFields:
             url(is_ledger_address, lambda typed: typed.strip() and parse_ledger_address(typed)),
             "--ledger",
             "Ledger address",
-            "Address of a settlement service that gateways cannot find on their network, as https://HOST:PORT. An "
-            "empty value removes it.",
+            "Address at which any device can reach the settlement service, as https://HOST:PORT. An empty value "
+            "removes it.",
             row="Ledger: {value}",
             section="services",
             form="ledger",

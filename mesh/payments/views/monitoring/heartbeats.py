@@ -44,6 +44,11 @@ class LogHeartbeats:
         return self.genesis.certificate
 
     @property
+    def has_uplink(self) -> bool:
+        """True if the newest reports a working uplink."""
+        return self.newest.uplink is not None and self.newest.uplink.down_s is None
+
+    @property
     def time_ms(self) -> int:
         """The time of the newest, corrected for the author's clock skew."""
         return self.signed_ms - 1000 * self.newest.skew_s
@@ -103,12 +108,16 @@ class HeartbeatsView:
 
     def logs(self) -> Iterator[LogHeartbeats]:
         """Yield the logs whose newest heartbeat is trusted, in no particular order."""
-        for log_id, genesis in self._geneses.items():
-            log = self._logs.get(log_id)
-            if log is not None and log.newest[0] >= 0 and self._trust.counts(log_id, *log.newest[:2]):
-                if log_id not in self._decoded:
-                    self._decoded[log_id] = _decode(log_id, genesis, log)
-                yield self._decoded[log_id]
+        return filter(None, map(self.of, self._geneses))
+
+    def of(self, log_id: bytes) -> LogHeartbeats | None:
+        """Return the heartbeats of a telemetry log, if its newest is trusted."""
+        log = self._logs.get(log_id)
+        if log is None or log.newest[0] < 0 or not self._trust.counts(log_id, *log.newest[:2]):
+            return None
+        if log_id not in self._decoded:
+            self._decoded[log_id] = _decode(log_id, self._geneses[log_id], log)
+        return self._decoded[log_id]
 
 
 def _decode(log_id: bytes, genesis: Genesis, log: _Log) -> LogHeartbeats:

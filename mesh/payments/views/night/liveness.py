@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
+from mesh.limits import UPSTREAM_WAIT_S
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.heartbeat import ContactType
 from mesh.payments.entries.wristband_record import key_id
@@ -91,8 +92,9 @@ class Liveness:
             self._claims_ms[serial] = max(claim_ms, self._claims_ms.get(serial, claim_ms))
             promise_s = self.newest[serial].newest.next_s if serial in self.newest else DEFAULT_PROMISE_S
             self._add(serial, claim_ms, promise_s)
-        for serial, poll_ms in polls:  # An uplink polls every second, so a longer pause is the loss of a link.
-            self._signs[serial].append(_Sign(min(poll_ms, now_ms), True, 0, views.devices.by_serial(observer)))
+        for serial, poll_ms in polls:  # An uplink always has a long poll open, so a longer pause is a lost link.
+            sign = _Sign(min(poll_ms, now_ms), True, UPSTREAM_WAIT_S, views.devices.by_serial(observer))
+            self._signs[serial].append(sign)
         self._stopped = observer if linked is None else None
         if linked is not None:
             self._signs[observer].append(_Sign(now_ms + 1, False, 0))

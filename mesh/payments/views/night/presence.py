@@ -137,6 +137,7 @@ def _zones(liveness: Liveness, live: LiveStatus | None) -> dict[int, str]:
 def _gateways(
     devices: Iterable[DeviceCertificate], presence: Mapping[int, Presence], liveness: Liveness
 ) -> Iterator[Gateway]:
+    has_carrier = any(log.has_uplink and liveness.of(serial).is_active for serial, log in liveness.newest.items())
     for device in devices:
         log = liveness.newest.get(device.serial)
         name, serial, evidence = device.name, str(device.serial), presence[device.serial]
@@ -148,7 +149,7 @@ def _gateways(
             )
             yield Gateway(name, serial, evidence, uplink.down_s is None, since_ms, uplink.unforwarded_entries)
         elif Role.GATEWAY in device.roles:
-            yield Gateway(name, serial, evidence, None, None, None)
+            yield Gateway(name, serial, evidence, None, None, None, is_standby=has_carrier and log is not None)
 
 
 def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
@@ -156,9 +157,9 @@ def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
     upstreams = live.get("upstreams") if live is not None and live["serial"] == gateway.serial else None
     services = [upstream for upstream in upstreams or () if upstream["upstream"].startswith("https:")]
     if gateway.uplink_up is not False and any(service["trouble"] for service in services):
-        return replace(gateway, uplink_up=False)
+        return replace(gateway, uplink_up=False, is_standby=False)
     if gateway.uplink_up is not True and services and all(service["reached"] for service in services):
-        return replace(gateway, uplink_up=True, uplink_down_since_ms=None, unforwarded_entries=None)
+        return Gateway(gateway.name, gateway.serial, gateway.presence, True, None, None)
     return gateway
 
 

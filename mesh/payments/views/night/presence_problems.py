@@ -48,11 +48,14 @@ def _gateway_problems(
     """A gateway's failure blocks an incomplete night unless another device may still be forwarding."""
     has_uplink = any(_is_running(gateway.presence) and gateway.uplink_up is not False for gateway in gateways)
     severity = Severity.WARNING if has_uplink or is_complete else Severity.BLOCKING
-    bars = (device.serial for device in holdings.views.devices.all() if device.roles & SELLING)
+    bars = {device.serial for device in holdings.views.devices.all() if device.roles & SELLING}
     reported_elsewhere = {holdings.certificate.serial, *bars}
+    failing = [gateway for gateway in gateways if _is_running(gateway.presence) and gateway.uplink_up is False]
+    # In an outage every bar tries. The first of each zone stands for the others.
+    first = {gateway.presence.zone: gateway for gateway in reversed(failing)}
     for gateway in gateways:
         name, heard_ms, since_ms = gateway.name, gateway.presence.heard_ms, gateway.uplink_down_since_ms
-        if _is_running(gateway.presence) and gateway.uplink_up is False:
+        if gateway in failing and (int(gateway.serial) not in bars or gateway is first[gateway.presence.zone]):
             since = "" if since_ms is None else f" since {wording.clock(since_ms)}"
             text = f"{name} has been unable to upload to the settlement service{since}. Sales stay queued."
             remedy = f"Check the internet connection of {name}, and that the settlement service is running."

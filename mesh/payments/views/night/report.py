@@ -139,6 +139,8 @@ class Gateway:
     """Whether it reached its upstreams when it last reported; None if unknown."""
     uplink_down_since_ms: int | None
     unforwarded_entries: int | None
+    is_standby: bool = False
+    """True if it reports no uplink, while another device reports a working one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,14 +1,15 @@
 """Where a gateway takes its ledger from, and when a ledger is announced."""
 
+from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from gateway.forwarding.plan import LedgerSource, plan_gateway, plan_upstreams
+from gateway.forwarding.plan import plan_gateway
 from gateway.upstreams import announcements
-from gateway.upstreams.settlement import parse_upstream
+from gateway.upstreams.settlement import BadUpstream, parse_upstream
 from mesh.core.kinds import Role
 from mesh.payments.formats.ledger_address import BadLedgerAddress, parse_ledger_address
 from mesh.payments.service.program import ProgramOptions
@@ -16,22 +17,21 @@ from mesh.shell.net.network import Endpoint
 
 SERVICE, WEBHOOK = "https://192.0.2.20:7443", "json+https://shop.example/taps"
 BOTH = {Role.GATEWAY, Role.SETTLEMENT}
+OPTIONS = ProgramOptions(Path(), None, None, (), True, None, False, False)
 
 
 @pytest.mark.parametrize(
-    ("urls", "roles", "configured", "mdns", "source"),
-    [
-        ([SERVICE, WEBHOOK], BOTH, SERVICE, True, LedgerSource.SETTINGS),
-        ([WEBHOOK], {Role.READER}, SERVICE, True, LedgerSource.SETTINGS),
-        ([WEBHOOK], BOTH, SERVICE, True, LedgerSource.OWN),
-        ([WEBHOOK], {Role.GATEWAY}, SERVICE, True, LedgerSource.CONFIGURATION),
-        ([], {Role.GATEWAY}, None, True, LedgerSource.MDNS),
-        ([], {Role.GATEWAY}, None, False, LedgerSource.NONE),
-    ],
+    ("urls", "roles", "has_ledger"),
+    [((SERVICE, WEBHOOK), BOTH, False), ((WEBHOOK,), BOTH, True), ((WEBHOOK,), {Role.GATEWAY}, False)],
 )
-def test_precedence(urls, roles, configured, mdns, source):
-    plan = plan_upstreams(urls, roles, SimpleNamespace(ledger=configured), mdns=mdns)
-    assert (plan.source, list(map(str, plan.addresses))) == (source, urls)
+def test_gateway_runs_its_ledger_unless_it_is_given_another(urls, roles, has_ledger):
+    plan = plan_gateway(replace(OPTIONS, upstreams=urls), roles, None)
+    assert (plan.ledger is not None, tuple(map(str, plan.upstreams))) == (has_ledger, urls)
+
+
+def test_upstream_contradicts_an_uplink_that_is_switched_off():
+    with pytest.raises(BadUpstream, match="the uplink is switched off"):
+        plan_gateway(replace(OPTIONS, upstreams=(SERVICE,), uplink=False), BOTH, None)
 
 
 @pytest.mark.parametrize(

@@ -2,12 +2,14 @@
 
 from contextlib import ExitStack
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
 from gateway import download_api
 from gateway.download_api import DownloadRequest, WantedRange
+from gateway.forwarding.sender import ServiceUnreachable
 from gateway.forwarding.statements import UPLOADER_GRACE_S
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.service import error_response
@@ -285,6 +287,28 @@ async def test_other_sites_publish_statements_only_if_the_uploader_does_not(site
     assert south.device.views.checks.has_response(check.card, check.record_hash)
     assert south.device.views.receipts.covers(till.log_id, 1)
     assert bool(south.device.own_logs) is not uploader_stays
+
+
+@pytest.mark.parametrize(
+    ("lane", "metered", "wakes"),
+    [(Lane.CONTROL, True, True), (Lane.MONEY, False, True), (Lane.MONEY, True, False), (Lane.TELEMETRY, False, False)],
+)
+async def test_long_poll_ends_for_what_the_device_needs_now(sites, venue, lane, metered, wakes):
+    bar = await sites.add("bar", metered=metered)
+    await bar.run()
+    page, serial = bar.downloader.page, bar.device.certificate.serial
+    sites.store(new_log(venue, "other", 1, lane))
+    assert sites.ledger.replica.has_changed(page.next_since, page.last_check, serial if metered else None) is wakes
+    assert await bar.client.wait(replace(page, instance=bytes(8)), metered=metered) is True
+
+
+async def test_ledger_that_refuses_uploads_is_never_reached(sites):
+    bar, notices = await sites.add("bar"), []
+    bar.uplink.notify = notices.append
+    sites.service._post = AsyncMock(return_value=error_response(403, ""))
+    await bar.device.append(Lane.MONEY, 999, b"")
+    await bar.run(3)
+    assert [type(notice) for notice in notices] == [ServiceUnreachable] and not bar.uplink.reached
 
 
 async def test_older_ledger_is_asked_for_changes_once_per_connection(sites):

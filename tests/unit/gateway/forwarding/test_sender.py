@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import groupby, pairwise
 from random import Random
 from unittest.mock import AsyncMock
 
@@ -91,7 +91,7 @@ async def test_control_logs_go_first_then_money_then_telemetry():
     uplink = Uplink(Logs({"Samples": 700, "Money": 700, "Control": 1}), bytes_per_s=125_000)
     await sender(uplink).run_round()
     batches = [request for request in uplink.requests if request != "checks"]
-    assert batches == ["Control", "Money", "Money Samples", "Samples", "receipts"]
+    assert [name for name, _ in groupby(batches)] == ["Control", "Money", "Money Samples", "Samples", "receipts"]
 
 
 async def test_one_second_of_traffic_fits_in_one_upload():
@@ -134,7 +134,7 @@ async def test_steady_flow_of_control_entries_does_not_starve_a_backlog_of_sales
 
     def grow(notice):
         uplink.logs.entries["Control"] += 1
-        assert len(uplink.requests) < 200
+        assert len(uplink.requests) < 4 * 110  # Four requests for each 8 KiB of sales.
 
     await sender(uplink, grow).run_round()
     assert uplink.requests[-3:] == ["Control Money", "checks", "receipts"]

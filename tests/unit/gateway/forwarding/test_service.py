@@ -1,15 +1,21 @@
 """What a real gateway reports about its upstreams while it shuts down, on a virtual clock."""
 
 import socket
+from dataclasses import replace
 
+import pytest
 import trio
 
-from gateway.forwarding.plan import plan_upstreams
 from gateway.forwarding.service import forward
+from gateway.upstreams.addresses import parse_upstreams
+from mesh.core.kinds import Kind, Lane
 from mesh.payments.running.device import open_device
 from mesh.payments.service.program import Program, ProgramOptions, report_state
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.shell.net.network import Network
 from mesh.shell.system.output import Output
-from tests.support.devices.checkpoints import GATEWAY, deliver, office_log, run_virtually, runtime
+from tests.support.devices.checkpoints import GATEWAY, MANAGER, deliver, office_log, run_virtually, runtime
+from tests.support.factory import LogWriter
 from tests.support.replication.network import runs_of
 
 
@@ -31,14 +37,34 @@ def test_slow_shutdown_does_not_report_failed_upstreams_as_recovered(tmp_path):
         ):
             for batch in runs_of(office):
                 deliver(device, office, batch)
-            program = Program(device, None, Output(as_json=True), options, None)
+            program = Program(device, Network(device, options.settings()), Output(as_json=True), options, None)
             tasks.start_soon(report_state, program)
-            async with forward(program, plan_upstreams(urls, GATEWAY.certificate.roles, None, mdns=False)):
+            async with forward(program, parse_upstreams(urls)):
                 await trio.sleep(60)
                 assert reported(device) == (["backend_down"], True)
             await trio.sleep(60)
             assert reported(device) == (["backend_down"], True)
             tasks.cancel_scope.cancel()
+
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        run_virtually(scenario, refusing.getsockname()[1])
+
+
+@pytest.mark.parametrize("uplink", [True, False])
+def test_setting_keeps_a_gateway_off_the_configured_address(tmp_path, uplink):
+    async def scenario(port):
+        directory, office = GATEWAY.write_directory(tmp_path / "gate"), LogWriter(MANAGER, Lane.CONTROL)
+        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 9000, bytes(4), bytes(16))
+        fields = replace(fields, ledger=f"https://127.0.0.1:{port}")
+        office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
+        options = ProgramOptions(directory, None, None, (), False, None, True, False, uplink=uplink)
+        async with open_device(directory, zone="north", surroundings=runtime(10**6)) as device:
+            deliver(device, office, *runs_of(office))
+            program = Program(device, Network(device, options.settings()), Output(as_json=True), options, None)
+            async with forward(program, []) as upstreams:
+                assert len(await upstreams.statuses()) == len(device.uplinks) == uplink
+                assert "no_ledger" not in [alert.code for alert in device.alerts.current()]
 
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))

@@ -3,6 +3,7 @@
 import io
 import json
 import re
+import socket
 import tarfile
 
 import pytest
@@ -122,8 +123,14 @@ def test_ledger_address_is_checked_saved_and_removed(browser, venue):
     assert (
         "https://HOST:PORT, such as" in browser.submit(browser.get("/settings"), "/settings/ledger", ledger="a b").text
     )
-    browser.submit(browser.get("/settings"), "/settings/ledger", ledger="ledger.example")
-    assert "Ledger: https://ledger.example:7443" in tapmesh(venue, "venue", "show")
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{refusing.getsockname()[1]}"
+        preview = browser.submit(browser.get("/settings"), "/settings/ledger", ledger=address)
+        assert f"does not reach the ledger at https://{address}" in preview.text
+        assert "Ledger:" not in tapmesh(venue, "venue", "show")
+        browser.confirm(preview)
+    assert f"Ledger: https://{address}" in tapmesh(venue, "venue", "show")
     browser.submit(browser.get("/settings"), "/settings/ledger", ledger="")
     assert "Ledger:" not in tapmesh(venue, "venue", "show")
 

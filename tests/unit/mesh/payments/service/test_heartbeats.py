@@ -1,13 +1,17 @@
 """The heartbeats of a real device, on a virtual clock."""
 
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.limits import UPSTREAM_IDLE_S
+from mesh.payments.device.heartbeat_schedule import INTERVAL_S_MIN
 from mesh.payments.entries.end import EndBody
-from mesh.payments.entries.heartbeat import ContactType, UplinkState
+from mesh.payments.entries.heartbeat import ContactType, PeerLink, UplinkState
+from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import open_device
 from mesh.payments.service.heartbeats import HeartbeatWriter
 from mesh.replication.events import InSync, PeerReady
@@ -19,12 +23,12 @@ BAR, PEER = VENUE.device("bar A", Role.READER), VENUE.device("bar B", Role.READE
 
 
 @asynccontextmanager
-async def beating(directory):
+async def beating(directory, **options):
     async with (
         open_device(directory, zone="north", surroundings=runtime(10**6)) as device,
         trio.open_nursery() as tasks,
     ):
-        tasks.start_soon(HeartbeatWriter(device).run)
+        tasks.start_soon(HeartbeatWriter(device, **options).run)
         yield device
         tasks.cancel_scope.cancel()
 
@@ -41,7 +45,7 @@ def test_failed_uplink_lost_peer_and_phone_are_reported_before_the_next_heartbea
             device.uplinks.append(uplink := SimpleNamespace(reached=True, remaining=lambda: 4))
             await device.append(Lane.MONEY, Kind.SALE, b"")
             await trio.sleep(100)
-            assert newest(device).next_s == 80
+            assert newest(device).next_s == 80 + 2 * UPSTREAM_IDLE_S
             assert newest(device).uplink == UplinkState(None, 4)
             uplink.reached = False
             await trio.sleep(6)
@@ -55,6 +59,34 @@ def test_failed_uplink_lost_peer_and_phone_are_reported_before_the_next_heartbea
                 device.neighbours.on_phone(bytes(8), trio.current_time())
                 await trio.sleep(1)
                 assert device.entries_held - before == new_heartbeats, "a phone that stays gets only one"
+
+    run_virtually(scenario)
+
+
+def test_standby_and_the_links_of_a_carrier_are_reported_early(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            device.uplinks.append(SimpleNamespace(reached=True, remaining=lambda: 0))
+            for number in range(200):
+                device.devices.add(VENUE.device(f"other {number}", Role.READER).certificate)
+            await trio.sleep(160)
+            device.uplinks.clear()
+            await trio.sleep(4)
+            assert newest(device).uplink is None
+
+            carrier = key_id(PEER.certificate.log_key)
+            device.neighbours.carriers.add(carrier)
+            writer, left = HeartbeatWriter(device), replace(newest(device), links=(PeerLink(carrier, 0),))
+            assert writer._is_outdated(left) and not writer._is_outdated(replace(left, links=(PeerLink(b"peer", 0),)))
+
+    run_virtually(scenario)
+
+
+def test_metered_device_writes_a_quarter_of_the_heartbeats(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar"), is_metered=True) as device:
+            await trio.sleep(100)
+            assert newest(device).next_s == 4 * INTERVAL_S_MIN
 
     run_virtually(scenario)
 

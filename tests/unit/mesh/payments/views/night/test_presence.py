@@ -113,7 +113,7 @@ def test_settlement_service_judges_its_clients_by_their_last_request():
     site = Site(service)
     site.beat(A, 0)
     site.beat(B, 0)
-    polls = [{"serial": str(serial(A)), "unix_ms": at(99)}, {"serial": str(serial(B)), "unix_ms": at(50)}]
+    polls = [{"serial": str(serial(A)), "unix_ms": at(60)}, {"serial": str(serial(B)), "unix_ms": at(47)}]
     assert site.active(100, status(service, settlement={"contacts": polls})) == {"ledger", "bar A"}
 
 

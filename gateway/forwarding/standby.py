@@ -1,0 +1,147 @@
+"""Decides whether a device carries its site's traffic to the ledger, or stands by (docs/spec/uplink.md). No I/O.
+
+A heartbeat reports its author's uplink as working or failing, or not at all while that is on standby. Heartbeats also
+arrive through the ledger, so only those of the *site* count: the devices to which a path of links leads from here.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import is_acknowledgement_log
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.online_check import decode_check_request
+from mesh.payments.running.device import Device
+from mesh.payments.views.monitoring.heartbeats import LogHeartbeats
+from mesh.payments.views.night.liveness import GRACE_MS
+from mesh.replication.frontier import LogState
+
+_START_S: Final = 8.0
+"""The time in which a device finds its peers, and a gateway that started with it writes its first heartbeat."""
+_TURN_S: Final = 6.0
+"""The time that a better-ranked device gets to connect and to report that."""
+_TURNS_MAX: Final = 2
+_STALL_S, _STALL_TURN_S = 12.0, 2.0
+"""A working carrier publishes acknowledgements at least every `ACK_BATCH_INTERVAL_S`."""
+_CHECK_S: Final = 4.0
+_SUSPICION_S: Final = (30.0, 600.0)
+"""After the first stall, which may be that of another site's entries, and after further ones."""
+_OUTAGE_S: Final = 8.0
+_DEFERENCE_S: Final = 10.0
+
+
+class _Heard(NamedTuple):
+    log: LogHeartbeats
+    overdue_at: float
+
+
+def _rank(device: DeviceCertificate) -> tuple[bool, bool, bool, int]:
+    """The lowest goes first: a gateway with the ledger, other gateways, and last the devices that come and go."""
+    roles = device.roles
+    is_mobile = bool(roles & {Role.COURIER, Role.MANAGER})
+    return not roles >= {Role.GATEWAY, Role.SETTLEMENT}, Role.GATEWAY not in roles, is_mobile, device.serial
+
+
+class Standby:
+    """One device's part in the election. `is_designated` is True for a gateway, or a device with `upstream`."""
+
+    def __init__(self, device: Device, now: float, *, is_designated: bool) -> None:
+        self._device, self._is_designated = device, is_designated
+        self.is_waiting = True
+        self.carrier = ""
+        """The name of the device for which this one stands by, if there is one."""
+        self.deference_s = 0.0
+        """The delay before each attempt and before uploading, so that a better-ranked device ends an outage alone."""
+        self._served_at = now if is_designated else now + _START_S
+        self._worked_at = self._progress_at = now
+        self._version = 0
+        self._heard: dict[bytes, _Heard] = {}
+        self._carriers: set[int] = set()
+        self._suspects: dict[int, float] = {}
+        """Until when each device is ignored, because entries did not settle while it claimed to work."""
+        self._unsettled: dict[bytes, tuple[int, int]] = {}
+        """The head and the settled seq of each money log that has grown."""
+        self._check, self._check_due_at = device.newest_own.get(Kind.CHECK_REQUEST), math.inf
+
+    def update(self, now: float, *, is_working: bool) -> None:
+        """Review the decision. `is_working` is the state of this device's own uplink."""
+        self._read_changes(now)
+        own = _rank(self._device.certificate)
+        site = [log for log in self._find_site(now) if self._suspects.get(log.device.serial, now) <= now]
+        better = [log for log in site if _rank(log.device) < own]
+        # Rank decides between working uplinks. Any of them spares an ordinary device its attempts.
+        carriers = [log.device for log in (better if is_working or self._is_designated else site) if log.has_uplink]
+        turn = min(_TURNS_MAX, sum(log.newest.uplink is None for log in better))
+        serials = {carrier.serial for carrier in carriers}
+        if self._has_progress() or serials - self._carriers or not self.is_waiting:
+            self._progress_at = now
+        self._carriers, self.carrier = serials, min(carriers, key=_rank).name if carriers else ""
+        if self.is_waiting and self._has_stalled(now, turn):
+            self._suspects |= {serial: now + _SUSPICION_S[serial in self._suspects] for serial in serials}
+            self._unsettled.clear()
+            self.is_waiting = False
+        elif carriers:
+            self.is_waiting, self._served_at = True, now
+        elif now >= self._served_at + turn * _TURN_S:
+            self.is_waiting = False
+        if is_working or self.is_waiting:
+            self._worked_at = now
+        is_shared_outage = now - self._worked_at > _OUTAGE_S and any(log.newest.uplink for log in better)
+        self.deference_s = _DEFERENCE_S if is_shared_outage else 0.0
+
+    def _read_changes(self, now: float) -> None:
+        frontier, views = self._device.node.frontier, self._device.views
+        for log in frontier.changed_since(self._version):
+            if log.genesis.lane is Lane.TELEMETRY:
+                self._read_heartbeat(log, now)
+            elif is_acknowledgement_log(log.genesis):
+                self._suspects.pop(log.genesis.certificate.serial, None)
+            elif log.genesis.lane is Lane.MONEY and self._version and (heads := log.heads()):
+                if not self._unsettled:
+                    self._progress_at = now
+                _, settled = self._unsettled.get(log.log_id) or (0, views.receipts.safe_seq(log.log_id))
+                self._unsettled[log.log_id] = max(heads).seq, settled
+        self._version = frontier.version
+        if (check := self._device.newest_own.get(Kind.CHECK_REQUEST)) is not self._check:
+            self._check, self._check_due_at = check, now + _CHECK_S
+
+    def _read_heartbeat(self, log: LogState, now: float) -> None:
+        party = key_id(log.genesis.certificate.log_key)
+        newest, known = self._device.views.heartbeats.of(log.log_id), self._heard.get(party)
+        if newest is None or (known and any(head.log_id == log.log_id for head in known.log.genesis.known_heads)):
+            return  # A genesis lists the logs of the device's earlier processes.
+        self._heard[party] = _Heard(newest, now + newest.newest.next_s + GRACE_MS / 1000)
+        carriers = self._device.neighbours.carriers
+        (carriers.add if newest.has_uplink else carriers.discard)(party)
+
+    def _find_site(self, now: float) -> Iterator[LogHeartbeats]:
+        """Follow links outwards only, because a dead device's own heartbeat still lists its peers."""
+        device = self._device
+        parties = [key_id(peer.log_key) for peer in device.node.links.values()]
+        seen = {key_id(device.certificate.log_key)}
+        for party in parties:
+            heard = None if party in seen else self._heard.get(party)
+            seen.add(party)
+            if heard and now < heard.overdue_at and heard.log.device.serial not in device.trust.revocations:
+                yield heard.log
+                if Role.COURIER not in heard.log.device.roles:  # It may have left those links behind.
+                    parties += (link.peer for link in heard.log.newest.links)
+
+    def _has_progress(self) -> bool:
+        receipts, before = self._device.views.receipts, self._unsettled
+        for log_id in before:
+            receipts.verify(log_id)
+        settled = {log_id: receipts.safe_seq(log_id) for log_id in before}
+        self._unsettled = {one: (head, settled[one]) for one, (head, _) in before.items() if settled[one] < head}
+        return any(settled[log_id] > seq for log_id, (_, seq) in before.items())
+
+    def _has_stalled(self, now: float, turn: int) -> bool:
+        if self._check is not None and now >= self._check_due_at:
+            request, self._check_due_at = decode_check_request(self._check), math.inf
+            return not self._device.views.checks.has_response(request.card, request.record_hash)
+        is_overdue = bool(self._unsettled) and now >= self._progress_at + _STALL_S + turn * _STALL_TURN_S
+        return is_overdue and self._device.node.backlog(now) is None  # Acknowledgements are synced last.

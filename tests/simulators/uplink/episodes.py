@@ -1,0 +1,166 @@
+"""The faults. Each episode begins with one carrier per site, and repairs what it broke."""
+
+import trio
+
+from mesh.core.kinds import SELLING, Lane
+from mesh.limits import ACK_BATCH_BURST_MAX
+from tests.simulators.uplink.internet import FAST, SLOW
+from tests.simulators.uplink.venue import MARKER_KIND, PORT, Violation, has_arrived, is_settled
+
+TAKEOVER_S = 20
+URGENT_S = 10
+PROMPT_S = 3
+"""The time in which a revocation crosses an idle, fast link."""
+RECOVERY_S = 40
+"""The time for a restart, a connection attempt that times out, and an election."""
+IDLE_S = 100
+IDLE_BYTES_PER_HOUR = {False: 1_000_000, True: 300_000}
+LARGE_ENTRY_BYTES = 800
+"""Fewer, larger entries make a backlog cheaper to simulate."""
+
+
+def _carrier(site):
+    return next(machine for machine in site if machine.is_carrying)
+
+
+def _sells(machine):
+    return bool(machine.certificate.roles & SELLING)
+
+
+def _require_only(carrier, venue, earlier_requests):
+    users = {machine.name for machine in venue.main} & (venue.ledger.requests - earlier_requests).keys()
+    if users != {carrier.name}:
+        raise Violation(f"{sorted(users)} used the uplink, although {carrier.name} carries")
+
+
+async def mistyped_address(venue):
+    """The correction can come only from the ledger, and devices may restart before it does."""
+    await venue.publish_address(venue.rng.choice((7432, 7433)))
+    await trio.sleep(5)
+    await venue.expect_settled([venue.main, venue.camp], 5)
+    restarted = venue.rng.choice((venue.machines, [_carrier(venue.main), *venue.camp]))
+    for machine in restarted:
+        await machine.stop(is_clean=True)
+    for machine in restarted:
+        await venue.start(machine)
+    await venue.expect_revocation(venue.machines, RECOVERY_S)
+    await venue.publish_address(PORT)
+
+
+async def moved_ledger(venue):
+    """The new address is published before it works. Then the old one, which some devices' settings name, stops."""
+    port = venue.rng.choice((7444, 7445))
+    await venue.publish_address(port)
+    await venue.expect_settled([venue.main, venue.camp], 5)
+    venue.ledger.ports.add(port)
+    await trio.sleep(venue.rng.uniform(0, 5))
+    venue.ledger.ports.remove(PORT)
+    await venue.expect_settled([venue.main, venue.camp], RECOVERY_S)
+    venue.ledger.ports.add(PORT)
+
+
+async def dead_carrier(venue):
+    """With or without sales, another device takes over."""
+    carrier = _carrier(venue.main)
+    others = [machine for machine in venue.main if machine is not carrier]
+    await carrier.stop(is_clean=venue.rng.random() < 0.5)
+    if venue.rng.random() < 0.5:
+        await venue.expect_settled([others], TAKEOVER_S)
+    await venue.expect_revocation(others, TAKEOVER_S + PROMPT_S)
+    await venue.start(carrier)
+
+
+async def hung_carrier(venue):
+    """Its heartbeats still report a working uplink. The device that takes over must not give way to it again."""
+    carrier = _carrier(venue.main)
+    carrier.hangs = True
+    bars = [one for one in venue.main if one is not carrier and _sells(one) and venue.can_upload(one)]
+    if bars and venue.rng.random() < 0.5:
+        await venue.expect_online_check(bars[-1], URGENT_S)
+    await venue.expect_settled([venue.main], TAKEOVER_S)
+    await trio.sleep(10)
+    await venue.expect_settled([venue.main], 5)
+    await carrier.stop(is_clean=False)
+    await venue.start(carrier)
+
+
+async def partition(venue):
+    """Each part hears the other's heartbeats through the ledger, and must keep its own carrier all the same."""
+    parts = [venue.main[:1], venue.main[1:2]]
+    venue.rng.choice(parts).append(venue.main[2])
+    venue.split(*parts, venue.camp)
+    await venue.expect_one_carrier(parts, TAKEOVER_S + PROMPT_S)
+    await trio.sleep(30)
+    await venue.expect_revocation(venue.machines, PROMPT_S)
+    venue.split(venue.main, venue.camp)
+
+
+async def slow_link(venue):
+    """The link slows down before or during a backlog in either direction. Urgent entries pass in both."""
+    (machine,) = venue.camp
+    is_upload = venue.is_metered or venue.rng.random() < 0.5
+    backlog, router = venue.make_log(500, entry_bytes=LARGE_ENTRY_BYTES), machine.router
+    slows_at = router.transferred_bytes + venue.rng.choice((0, 60_000, 130_000, 250_000))
+    if is_upload:
+        machine.receive(backlog)
+    else:
+        await venue.ledger.store(backlog)
+    with trio.move_on_after(URGENT_S):
+        while router.transferred_bytes < slows_at:  # noqa: ASYNC110
+            await trio.sleep(0.01)
+    router.bytes_per_s = SLOW
+    for _ in range(2):
+        await trio.sleep(venue.rng.uniform(0, 1))
+        machine.receive(proof := venue.make_log(1, Lane.CONTROL))
+        began = trio.current_time()
+        await venue.expect_revocation([machine], URGENT_S)
+        left_s = URGENT_S - (trio.current_time() - began)
+        await venue.expect("a proof is uploaded", left_s, lambda proof=proof: venue.ledger.has(proof.log_id, 1))
+    if _sells(machine):
+        await venue.expect_online_check(machine, URGENT_S)
+    router.bytes_per_s = FAST
+    await venue.expect("the backlog arrives", 30, lambda: has_arrived([machine], backlog))
+    await venue.expect("the backlog is uploaded", 30, lambda: venue.ledger.has(backlog.log_id, backlog.head_seq))
+
+
+async def outage(venue):
+    """All devices of the site try in vain. When the link returns, only one of them uploads the backlog."""
+    router, backlog = venue.main[0].router, venue.make_log(150, entry_bytes=LARGE_ENTRY_BYTES)
+    router.is_up, router.bytes_per_s = False, 4 * SLOW
+    venue.rng.choice(venue.main).receive(backlog)
+    await trio.sleep(venue.rng.uniform(30, 40))
+    router.is_up, before = True, router.transferred_bytes
+    await venue.expect("the backlog settles", RECOVERY_S, lambda: is_settled(venue.main, backlog))
+    if (ratio := (router.transferred_bytes - before) / sum(map(len, backlog.entries))) > 1.8:
+        raise Violation(f"the uplink carried {ratio:.1f} times the backlog")
+    router.bytes_per_s = FAST
+
+
+async def idle(venue):
+    """Only the carrier uses the link, and little of it. Revocations still arrive at once."""
+    await trio.sleep(25)
+    router, carrier = venue.main[0].router, _carrier(venue.main)
+    before, requests = router.transferred_bytes, venue.ledger.requests.copy()
+    await trio.sleep(IDLE_S)
+    if not venue.ledger.is_released:  # A designated device that it refuses keeps trying.
+        _require_only(carrier, venue, requests)
+    per_hour = (router.transferred_bytes - before) * 3600 / IDLE_S
+    venue.tell(f"idle: {per_hour:,.0f} bytes an hour")
+    if not venue.ledger.is_released and per_hour > IDLE_BYTES_PER_HOUR[venue.is_metered]:
+        raise Violation(f"the idle uplink carried {per_hour:,.0f} bytes an hour")
+    await venue.expect_revocation(venue.machines, PROMPT_S)
+
+
+async def busy(venue):
+    """Acknowledgements slow down to a batch in ten seconds, which is no reason to take over."""
+    await trio.sleep(10)
+    carrier, requests, sales = _carrier(venue.main), venue.ledger.requests.copy(), venue.make_log(0)
+    for _ in range(ACK_BATCH_BURST_MAX + 45):
+        sales.append(MARKER_KIND, b"")
+        venue.main[0].receive(sales, sales.head_seq - 1)
+        await trio.sleep(1.1)
+    if not venue.ledger.is_released:
+        _require_only(carrier, venue, requests)
+
+
+EPISODES = (mistyped_address, moved_ledger, dead_carrier, hung_carrier, partition, slow_link, outage, idle, busy)

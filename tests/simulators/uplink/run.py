@@ -1,0 +1,69 @@
+"""Run one seed: open the venue, play one episode, and require that the sites converge again."""
+
+import tempfile
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from unittest.mock import patch
+
+import trio
+
+from mesh.shell.system.runtime import first_error
+from mesh.testing.virtual.signatures import cheap_signatures
+from tests.simulators.shell.determinism import run_deterministically
+from tests.simulators.uplink.episodes import EPISODES, RECOVERY_S
+from tests.simulators.uplink.internet import SimHttpClient
+from tests.simulators.uplink.venue import SimVenue, Violation
+
+MEMORY_DISK = Path("/dev/shm")
+
+
+async def _inline(work, *arguments, **options):
+    await trio.lowlevel.checkpoint()
+    return work(*arguments)
+
+
+def episode_of(seed):
+    return EPISODES[seed % len(EPISODES)]
+
+
+def check_uplinks(seed, tell=None):
+    """Return the violation as text, or None. `tell` receives the lines of a trace."""
+
+    def note(text):
+        if tell is not None:
+            tell(f"{trio.current_time():7.2f} {text}")
+
+    async def play():
+        async with trio.open_nursery() as nursery:
+            venue = SimVenue(seed, directory, nursery, note)
+            machines = {machine.certificate.serial: machine for machine in venue.machines}
+            replacements = {
+                "gateway.upstreams.http_client.HttpClient": partial(SimHttpClient, venue.ledger),
+                "gateway.upstreams.settlement.client_context": lambda identity: machines[identity.certificate.serial],
+                "trio.to_thread.run_sync": _inline,
+            }
+            for name, replacement in replacements.items():
+                stack.enter_context(patch(name, replacement))
+            await venue.open()
+            nursery.start_soon(venue.watch_claims)
+            await venue.expect_convergence(RECOVERY_S)
+            await trio.sleep(venue.rng.uniform(8, 12))
+            await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
+            note(episode_of(seed).__name__)
+            await episode_of(seed)(venue)
+            await venue.expect_convergence(RECOVERY_S)
+            await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
+            nursery.cancel_scope.cancel()
+
+    with ExitStack() as stack:
+        parent = MEMORY_DISK if MEMORY_DISK.is_dir() else None
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tapmesh-sim-", dir=parent)))
+        stack.enter_context(cheap_signatures())
+        try:
+            run_deterministically(play, seed=seed)
+        except ExceptionGroup as errors:
+            if (violations := errors.subgroup(Violation)) is None:
+                raise
+            return str(first_error(violations))
+    return None
