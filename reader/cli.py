@@ -31,6 +31,7 @@ TEXTS_HELP: Final = "Language of the page, receipts and reports: de, fr, or a tr
 keep_field_option: Final = click.option(
     "--keep-field/--no-keep-field",
     default=True,
+    envvar="TAPMESH_KEEP_FIELD",
     help="Keep a PN532's field on while an order waits for a wristband, for faster taps [default: yes].",
 )
 

@@ -27,7 +27,7 @@ from mesh.shell.system.output import Json, Output
 from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType, keep_field_option
 
 _DEFAULT_CURRENCY: Final = "EUR"
-_SAVED_OPTIONS: Final = ("device_path", "screen_port", "card_terminal", "printer", "texts")
+_SAVED_OPTIONS: Final = ("device_path", "keep_field", "screen_port", "card_terminal", "printer", "texts")
 """Options that are saved as defaults for later runs."""
 
 
@@ -157,7 +157,11 @@ def open_command(
 
 def _as_settings(settings: Mapping[str, str | int | Endpoint | None]) -> dict[str, str | bool]:
     """Convert option values to entries of the settings file."""
-    return {BY_PARAMETER[key].key: str(value) for key, value in settings.items() if value is not None}
+    return {
+        BY_PARAMETER[key].key: value if isinstance(value, bool) else str(value)
+        for key, value in settings.items()
+        if value is not None
+    }
 
 
 @stall.command("prices")

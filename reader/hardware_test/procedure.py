@@ -19,7 +19,7 @@ from reader.chips.profile import ChipRefused, DetectedChip
 from reader.chips.radio import NO_DEVICE, open_hardware
 from reader.hardware_test.report import Report, SampleResult, Step, Verdict
 from reader.hardware_test.sample import WAIT_S, Sample, StepFailed, identify, is_fresh, is_from_test, reset, wait_for
-from reader.hardware_test.scenarios import Scenario
+from reader.hardware_test.scenarios import POLLING_MODES, Scenario
 
 CLEANUP_WAIT_S: Final = 3.0
 _SUMMARIES: Final = {
@@ -43,6 +43,8 @@ def run_hardware_test(device_path: str, path: Path | None, count: int, pulls: in
         raise BadDevicePath("the hardware test needs an NFC reader: name it with --device, such as '--device pcsc'")
     with closing(open_hardware(device_path)) as antenna:
         warnings = [f"{text}: {remedy}" for text, remedy in antenna.warnings]
+        if "PN532" in antenna.model and pulls < POLLING_MODES:
+            warnings.append(f"not both ways of polling are tried: run the test with --pulls {POLLING_MODES} as well")
         report = Report(now.isoformat(timespec="seconds"), device_path, antenna.model, warnings)
         lines = [f"NFC reader: {antenna.model}", *(f"Warning: {warning}" for warning in warnings)]
         output.emit("nfc_reader", "\n".join(lines), model=antenna.model, warnings=warnings)

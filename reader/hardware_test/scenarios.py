@@ -23,6 +23,7 @@ from reader.wristbands.authorisation import DeclineReason
 
 TIMED_SALES: Final = 5
 SALE_MS_MAX: Final = 200
+POLLING_MODES: Final = 2
 PULL_TAPS_MAX: Final = 2000
 _WRITES: Final = (bytes([WRITE]), bytes([0, INS_UPDATE_BINARY]), bytes([NATIVE_CLASS, Native.WRITE_DATA]))
 _TEARS: Final[dict[str, Tear]] = {
@@ -58,7 +59,7 @@ class Scenario:
             if is_keyed:
                 await self._check_keys(till)
             for number in range(self._pulls):
-                till.keeps_field = number % 2 == 0
+                till.keeps_field = number % POLLING_MODES == 0
                 await self._pull(till)
             with self._step("Final balance") as step:
                 self._check_balance(await till.tap(), Balance)

@@ -38,7 +38,7 @@ from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
 from reader.tap.commands import BankCardResult, Barrier, Command, Display, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.machine import TapState
-from reader.tap.phases import Armed, IntentPending
+from reader.tap.phases import Armed, IntentPending, Unfinished
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapJournal, TapVenue
 from reader.tap.recovery import REFUND_CANCELLED
 from reader.tap.state import order_notice
@@ -126,8 +126,9 @@ class TapLoop:
         self._refused_uid: bytes | None = None
         """The wristband that just refused a write. It is read once more, to find out whether it was charged."""
         self._is_after_refusal = False
-        self._paid_uid: bytes | None = None
-        """The wristband that just paid. It must leave before paying again: the next order may be another guest's."""
+        self._paid_uids = set[bytes]()
+        """The wristbands that paid since the field was last empty. The next order may be another guest's."""
+        self._was_never_empty = True
         self._prompt_due = False
 
     @property
@@ -188,23 +189,23 @@ class TapLoop:
                 self._checkout.on_terminal_result(result, request)
                 await self._run_effects(None)
             case Pay(PaymentMethod.WRISTBAND):
-                self._handled_uid = self._paid_uid
+                self._handled_uid = None
                 await self._dispatch(command)
             case RefundOrder(history_version=version) if self._recovery and not self._recovery.is_current(version):
                 await self._dispatch(events.InvalidCommand(REFUND_CANCELLED))
             case RefundOrder(order=order):
                 await self._arm(next_basket(order))
             case VoidLastSale(cashier, supervisor, authorised):
-                self._handled_uid = None
-                tap_id = self._runtime.random_bytes(TAP_ID_BYTES)
+                tap_id, order = self._runtime.random_bytes(TAP_ID_BYTES), self.machine.tap_id
                 await self._dispatch(events.VoidLast(tap_id, cashier, self._runtime.unix_ms(), supervisor, authorised))
+                if self.machine.tap_id != order:  # A split payment refuses the void, and stays armed.
+                    self._handled_uid = None
             case _:
                 await self._dispatch(command)
 
     async def _arm(self, basket: Basket, amends: bytes = b"") -> None:
-        """Arm an order. The wristband that paid the previous one must leave first, unless the order is bound to one."""
-        self._handled_uid = None if basket.card else self._paid_uid
-        self._prompt_due = self._handled_uid is not None and basket.refund_method is None
+        self._handled_uid = None
+        self._prompt_due = bool(self._paid_uids) and not basket.card and basket.refund_method is None
         await self._dispatch(events.Arm(basket, amends))
 
     async def _idle(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
@@ -230,7 +231,7 @@ class TapLoop:
         try:
             await self._serve_wristband(commands)
         except NoReaderDevice as error:
-            self._handled_uid = self._paid_uid
+            self._handled_uid = None
             self.antenna_monitor.report_loss(error)
         finally:
             self._priority.end()
@@ -249,7 +250,8 @@ class TapLoop:
         if polled is None:
             self._misses += 1
             if self._misses >= MISSES_TO_BE_GONE:
-                self._handled_uid = self._paid_uid = self._refused_uid = None
+                self._handled_uid = self._refused_uid = None
+                self._paid_uids, self._was_never_empty = set(), False
             return
         self._misses = 0
         if isinstance(polled, bytes):
@@ -269,19 +271,17 @@ class TapLoop:
 
         Returns the activated chip, the uid of an already handled wristband, or None if the field is empty.
         """
-        # Only a poll in a fresh field shows that a wristband has left. An idle field stays off: it heats the board.
-        is_awaited = isinstance(self.machine.phase, Armed) and self._handled_uid is None and self._paid_uid is None
+        # Only a poll in a fresh field shows that a wristband has left.
+        is_awaited = isinstance(self.machine.phase, Armed) and self._handled_uid is None and not self._paid_uids
         found = self._radio.poll(keep_field=self.keeps_field and is_awaited)
         if found is None:
             return None
-        if found.uid == self._handled_uid:
+        if found.uid == self._handled_uid or (found.uid in self._paid_uids and not self._is_order_bound()):
             return found.uid
         self._priority.begin()
         sensed_us = self._now_us()
         # Mark the chip as handled first, so that an unsupported chip is reported only once.
         self._handled_uid, self._chip_lost = found.uid, False
-        if found.uid != self._paid_uid:
-            self._paid_uid = None
         try:
             chip = self._radio.activate(found)
             contents = open_wristband(chip, terms, self._checkout, self._venue)
@@ -302,7 +302,15 @@ class TapLoop:
         self.recorder.mark(Measure.RISK)
         self._run_blocking_effects(chip)
         self.on_read(read.presented)
+        last_sale = self.machine.last_sale if self._was_never_empty else None
+        if last_sale is not None and read.presented.card in (payment.card for payment in last_sale.payments):
+            self._paid_uids.add(found.uid)  # It may have been lying here since before a restart.
         return chip
+
+    def _is_order_bound(self) -> bool:
+        """Return True if only one wristband can complete the order, as with a void."""
+        phase = self.machine.phase
+        return isinstance(phase, Unfinished) or (isinstance(phase, Armed) and bool(phase.basket.card))
 
     async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
         """Run `work` in the worker thread. Cancellation waits for it, which is safe because all chip I/O times out."""
@@ -334,8 +342,6 @@ class TapLoop:
                         assert isinstance(action, events.RequestCardPayment)
                         self.ask_card_terminal(action)
                     self._checkout.complete_action()
-                    if isinstance(action, events.Show) and isinstance(action.screen, events.Green):
-                        await self.until_painted()
                 else:
                     self._journal.publish()
                     await self._in_thread(partial(self._run_blocking_effects, chip))
@@ -441,10 +447,10 @@ class TapLoop:
                 | events.TapNotice.BALANCE_SYNCED
             ):
                 # A wristband that was left on the reader need not be taken away first.
-                self._handled_uid = self._paid_uid
+                self._handled_uid = None
             case _:
                 pass
         self._display.show(screen, stages_ms)
         self.recorder.mark_shown()
-        if isinstance(screen, events.Green):
-            self._paid_uid = self._handled_uid
+        if isinstance(screen, events.Green) and self._handled_uid is not None:
+            self._paid_uids.add(self._handled_uid)

@@ -16,6 +16,7 @@ export class Preview {
   }
 
   prepare(face) {
+    if (face.light !== "green") return; // This screen is busy with another guest.
     this.hide();
     this.#content.dataset.theme = document.documentElement.dataset.theme;
     const card = query(".card").cloneNode();

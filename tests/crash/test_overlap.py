@@ -8,13 +8,15 @@ import trio
 
 from mesh.bench.pn532 import ChipState, Transport
 from mesh.core.kinds import Operation
+from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.chips import radio
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
-from reader.tap.commands import NewOrder
+from reader.payments.handler import Pay
+from reader.tap.commands import NewOrder, VoidLastSale
 from reader.tap.events import Amber, Cancel, Green, TapNotice
 from tests.crash.bar_lives import Bar, prepare_venue
-from tests.simulators.shell.checkout import TearPoint
+from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
 from tests.support.hardware.radio import Memory, frontend
 
 SALE = NewOrder(Operation.SALE, 100)
@@ -67,6 +69,59 @@ def test_wristband_that_rests_on_the_reader_never_pays_the_next_order(vfs, tmp_p
         pn532.board.chip = band.on_antenna()
         await trio.sleep(1)
         assert greens(life) == 2
+
+    assert bar.live(script)
+
+
+async def enter(life, *commands):
+    for command in commands:
+        await life.types(command)
+        await trio.sleep(1)
+
+
+@pytest.mark.parametrize("meanwhile", ["refused void", "another wristband pays", "restart"])
+def test_resting_wristband_does_not_pay_whatever_happens_meanwhile(vfs, tmp_path, meanwhile):
+    bar = Bar(vfs, tmp_path)
+    band = prepare_venue(bar, Chip.NTAG213).band
+
+    async def pay(life):
+        life.counter.present(band)
+        await enter(life, SALE)
+        assert greens(life) == 1
+        if meanwhile == "another wristband pays":
+            life.counter.present(EmulatedWristband("other", blank_image(b"another1", Chip.NTAG213)))
+            await enter(life, NewOrder(Operation.TOP_UP, 500))
+            assert greens(life) == 2
+        if meanwhile != "restart":
+            await next_order(life)
+
+    async def next_order(life):
+        life.counter.present(band)
+        await trio.sleep(1)
+        before = band.image.memory
+        await enter(life, SALE)
+        if meanwhile == "refused void":
+            await enter(life, Pay(PaymentMethod.CASH, 40), VoidLastSale())
+            assert life.counter.screens[-1].notice is TapNotice.FINISH_FIRST
+        assert band.image.memory == before
+        life.counter.remove_wristband()
+        await trio.sleep(1)
+        assert isinstance(await life.holds(band), Green)
+
+    assert bar.live(pay)
+    assert meanwhile != "restart" or bar.live(next_order)
+
+
+def test_intent_is_dropped_without_waiting_for_a_slow_page(vfs, tmp_path):
+    """After a power cut, a remaining intent would make the guest's next identical order free."""
+    bar = Bar(vfs, tmp_path)
+    band = prepare_venue(bar, Chip.NTAG213).band
+
+    async def script(life):
+        life.terminal.until_painted = trio.sleep_forever
+        await life.types(SALE)
+        assert isinstance(await life.holds(band), Green)
+        assert not await life.device.read_own(lambda store: list(store.intents()))
 
     assert bar.live(script)
 
