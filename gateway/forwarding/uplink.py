@@ -22,7 +22,7 @@ from gateway.forwarding.sender import AddressChosen, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs, create_client, open_sender
 from gateway.forwarding.standby import Standby
 from gateway.upstreams.address_cache import UNVERIFIED, LedgerAddressCache
-from gateway.upstreams.discovery import discover_ledgers
+from gateway.upstreams.discovery import discover_ledgers, with_interface_name
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
@@ -244,9 +244,10 @@ class Uplink:
         device, needless = self._device, {*self._find_working().values(), *self._device.trust.revocations.serials()}
         services = (one for one in device.devices.all() if Role.SETTLEMENT in one.roles and self.settings.mdns)
         hints = {
-            SettlementAddress(address.host, LEDGER_PORT): service.serial
+            address: service.serial
             for service in services
-            for address in self._addresses_of(service.node)
+            for peer in self._addresses_of(service.node)
+            if (address := with_interface_name(SettlementAddress(peer.host, LEDGER_PORT)))
         }
         async with trio.open_nursery() as nursery:
             for address, serial in (hints | self._cache.serials).items():
