@@ -460,7 +460,8 @@ class Ingester:
             self.admission.reconsider()
             for log in self.frontier.logs.values():
                 self.quarantine_if_revoked(log)
-                if log.genesis.certificate.serial == statement.serial:  # The counted entries may now be trusted.
+                # The counted entries may now be trusted. A cutoff beyond them is fetched without any budget.
+                if log.genesis.certificate.serial == statement.serial and not self.is_below_cutoff(log.log_id):
                     self.renew_untrusted_budget(log.log_id)
                     self._overflowing.discard(log.log_id)
             effects.append(events.Revoked(statement))

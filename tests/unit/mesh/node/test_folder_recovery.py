@@ -3,10 +3,12 @@
 import shutil
 
 import pytest
+import trio
 
 from mesh.errors import LocalError
 from mesh.node import Authority, Entry, ExchangeResult, Gap
 from mesh.replication import ingest
+from tests.support.deadline import DEADLINE_S
 from tests.support.library_mesh import Mesh, carry
 
 
@@ -63,6 +65,23 @@ async def test_corrected_revocation_admits_more_entries_on_every_node(tmp_path, 
             await b.exchange(stick)
             kept += [entry async for entry in b.read(untrusted=True)]
         assert [event async for event in b.read() if isinstance(event, Entry)] == entries
+
+
+@pytest.mark.full
+async def test_corrected_revocation_admits_more_entries_over_a_link(tmp_path, monkeypatch):
+    monkeypatch.setattr(ingest, "UNTRUSTED_BYTES_PER_LOG_MAX", 220_000)
+    mesh = Mesh(tmp_path)
+    async with mesh.open("b") as b, mesh.open("c") as c:
+        entries = await c.append_many(1000, [bytes(30_000)] * 20)
+        await carry(c, b)
+        await mesh.authority.revoke("c", b, keep=(kept := []))
+        async with mesh.open("a", b) as a:
+            for _ in range(3):  # Each round admits about eight entries.
+                with trio.fail_after(DEADLINE_S):
+                    await a.wait_synced("b")
+                kept += [entry async for entry in a.read(untrusted=True)]
+                await mesh.authority.revoke("c", a, keep=kept)
+            assert [event async for event in a.read() if isinstance(event, Entry)] == entries
 
 
 async def test_result_says_that_the_folder_was_created_or_had_nothing_of_this_mesh(tmp_path):
