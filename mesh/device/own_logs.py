@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, TypeAlias, cast
 
-from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, validate_batch
-from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
+from mesh.core.chain import NONCE_BYTES, EntryBatch, Fields, KnownHead, encode_genesis, validate_batch
+from mesh.core.entry import ENTRY_VERSION, LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.core.lineage import Lineage
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce, numbered_nonce
@@ -115,7 +115,7 @@ class OpenLogs:
         # Sign again if a log was opened since: two logs that do not name each other look like two machines.
         if slot not in self._prepared or self._prepared[slot][0] != log_ids:
             body = self._genesis_body(random_bytes(NONCE_BYTES), slot, known)
-            self._prepared[slot] = log_ids, self._sign(b"", 0, NO_PREV, max(0, time_ms), Kind.GENESIS, body)
+            self._prepared[slot] = log_ids, self._sign_genesis(max(0, time_ms), body)
 
     def _genesis_body(self, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
         lane, flags = (slot, LogFlag(0)) if isinstance(slot, Lane) else (Lane.CONTROL, _ACKNOWLEDGEMENT_FLAGS)
@@ -133,22 +133,32 @@ class OpenLogs:
 
         `time_ms` is Unix time, and `random_bytes` supplies the genesis nonces.
         """
-        time_ms = max(0, time_ms)
-        entries: dict[LogSlot, list[bytes]] = {}
-        heads: dict[LogSlot, KnownHead] = {}
+        by_slot: dict[LogSlot, list[EntryDraft]] = {}
         for draft in drafts:
-            signed = entries.setdefault(draft.slot, [])
-            head = heads.get(draft.slot) or self._usable_head(draft.slot)
-            if head is None:
-                self.prepare(draft.slot, time_ms, random_bytes)
-                signed.append(self._prepared.pop(draft.slot)[1])
-                identifier = entry_id(signed[0])
-                head = KnownHead(identifier[:LOG_ID_BYTES], 0, identifier)
-            if draft.kind != Kind.GENESIS:
-                signed.append(self._sign(head.log_id, head.seq + 1, head.id, time_ms, draft.kind, draft.body))
-                head = KnownHead(head.log_id, head.seq + 1, entry_id(signed[-1]))
-            heads[draft.slot] = head
-        return {slot: validate_batch(heads[slot].log_id, signed) for slot, signed in entries.items() if signed}
+            by_slot.setdefault(draft.slot, []).append(draft)
+        batches = {slot: self._sign_batch(slot, some, max(0, time_ms), random_bytes) for slot, some in by_slot.items()}
+        return {slot: batch for slot, batch in batches.items() if batch.entries}
+
+    def _sign_batch(
+        self, slot: LogSlot, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]
+    ) -> EntryBatch:
+        """The signer checks each entry's fields and link, so they are not decoded again."""
+        entries: list[bytes] = []
+        fields: list[Fields] = []
+        ids: list[bytes] = []
+        if (head := self._usable_head(slot)) is None:
+            self.prepare(slot, time_ms, random_bytes)
+            entries.append(self._prepared.pop(slot)[1])
+            ids.append(entry_id(entries[0]))
+            head = KnownHead(ids[0][:LOG_ID_BYTES], 0, ids[0])
+            fields += validate_batch(head.log_id, entries).fields
+        log_id, prev, sign = head.log_id, head.id, self._signer.sign_entry
+        contents = [(int(draft.kind), draft.body) for draft in drafts if draft.kind != Kind.GENESIS]
+        for seq, (kind, body) in enumerate(contents, head.seq + 1):
+            entries.append(sign(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body))
+            fields.append(cast("Fields", [ENTRY_VERSION, log_id, seq, prev, time_ms, kind, body]))
+            ids.append(prev := entry_id(entries[-1]))
+        return EntryBatch(log_id, entries, fields, ids)
 
     def _usable_head(self, slot: LogSlot) -> KnownHead | None:
         """Return the head to append to, or None if the slot needs a new log."""
@@ -164,8 +174,9 @@ class OpenLogs:
         if slot in self.heads:
             self.earlier.append(self.heads.pop(slot))
 
-    def _sign(self, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
-        return self._signer.sign_entry(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=int(kind), body=body)
+    def _sign_genesis(self, time_ms: int, body: bytes) -> bytes:
+        kind = int(Kind.GENESIS)
+        return self._signer.sign_entry(log_id=b"", seq=0, prev=NO_PREV, time_ms=time_ms, kind=kind, body=body)
 
     def committed(self, batches: Mapping[LogSlot, EntryBatch]) -> None:
         """Advance the heads once the result of :meth:`sign` is durable."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from mesh.core.chain import parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.own_logs import EntryDraft, OpenLogs
@@ -46,6 +46,8 @@ def test_commit_has_one_batch_per_lane():
     logs.committed(batches)
     (following,) = logs.sign([SALE], NOW_MS, bytes).values()
     assert (following.first_seq, following.prev) == (3, batches[Lane.MONEY].tip_id)
+    for batch in (*batches.values(), following):
+        assert batch == validate_batch(batch.log_id, batch.entries)
 
 
 def test_uncommitted_entry_forces_a_new_log():
