@@ -1,6 +1,6 @@
 """One measurement of `mesh.node`, in a process of its own: ``LOOP OPERATION DIRECTORY ENTRIES [PORT]``.
 
-hypercore_worker.js has the same operations. The imports are in `main`, because they are measured too.
+hypercore_worker.js has the same operations, except `sign`. The imports are in `main`, because they are measured too.
 """
 
 import os
@@ -8,6 +8,7 @@ import sys
 import time
 
 KIND, BODY_BYTES, TASKS, BATCH = 1000, 300, 100, 100
+SIGNED_HEADER_BYTES = 86
 LOOPBACK = "127.0.0.1"
 
 
@@ -65,6 +66,14 @@ async def operate(loop, node, operation, entries):
             bodies = [os.urandom(BODY_BYTES) for _ in range(entries)]
             stopwatch = Stopwatch()
             await globals()[operation](loop, node, bodies)
+            stopwatch.report(operation)
+        case "sign":
+            from nacl.signing import SigningKey  # noqa: PLC0415
+
+            key, message = SigningKey.generate(), os.urandom(BODY_BYTES + SIGNED_HEADER_BYTES)
+            stopwatch = Stopwatch()
+            for _ in range(entries):
+                key.sign(message)
             stopwatch.report(operation)
         case "read":
             stopwatch = Stopwatch()

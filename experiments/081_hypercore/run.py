@@ -36,6 +36,7 @@ ROWS: Final = (
     ("append {append_tasks:,} from 100 tasks", "trio append_tasks", "hypercore append_tasks"),
     ("… under asyncio", "asyncio append_tasks", "hypercore append_tasks"),
     ("append {append_many:,} in batches of 100", "trio append_many", "hypercore append_many"),
+    ("… against our own signatures alone, not hypercore", "trio append_many", "trio sign"),
     ("receive {receive:,}", "trio receive", "hypercore receive"),
     ("… and verify every signature", "trio receive_verified", "hypercore receive"),
     ("read {read:,}", "trio read", "hypercore read"),
@@ -51,7 +52,7 @@ class Comparison:
 
     def __init__(self, scratch: Path, entries: int) -> None:
         self.entries = {"open": 0, "append": entries // 50, "append_tasks": entries // 10}
-        self.entries |= dict.fromkeys(("append_many", "serve", "receive", "read", "read_ahead"), entries)
+        self.entries |= dict.fromkeys(("append_many", "sign", "serve", "receive", "read", "read_ahead"), entries)
         self.cpu_s: dict[str, list[float]] = defaultdict(list)
         self.wall_s: dict[str, list[float]] = defaultdict(list)
         self._scratch, self._authority = scratch, Authority.create(scratch / "authority", "Comparison")
@@ -68,6 +69,7 @@ class Comparison:
         sources, replicas = ({worker: self._new_store(worker) for worker in PAIR} for _ in range(2))
         for worker in PAIR:
             self._measure(worker, "append_many", sources[worker])
+        self._measure("trio", "sign", self._new_store("trio"))
         for worker in PAIR:
             with self._serve(worker, sources[worker]) as address:
                 self._measure(worker, "receive", replicas[worker], address)

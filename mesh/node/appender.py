@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -14,6 +14,7 @@ from mesh.core.lineage import Lineage
 from mesh.device.own_logs import EntryDraft
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
+from mesh.node.calls import complete
 from mesh.node.events import Entry
 from mesh.node.index import APPLICATION_LANE
 from mesh.shell.devices.host import Host
@@ -26,15 +27,31 @@ _OVERTAKINGS_MAX: Final = 8
 _HEADER_BYTES_MAX: Final = ENTRY_BYTES_MAX - ENTRY_BODY_BYTES_MAX
 
 
-@dataclass(slots=True, eq=False)
-class _Request:
-    drafts: Sequence[EntryDraft]
-    done: trio.Event = field(default_factory=trio.Event)
-    result: list[Entry] | Exception = field(default_factory=list)
+class AppendRequest:
+    """A `Job` that stores all its entries or none. Once their commit has begun, it can no longer be cancelled."""
+
+    def __init__(self, appender: Appender, kind: int, bodies: Sequence[bytes]) -> None:
+        self._appender, self.drafts = appender, [EntryDraft(APPLICATION_LANE, kind, body) for body in bodies]
+        self.result: list[Entry] | Exception | None = None
+
+    def start(self, on_end: Callable[[], None]) -> None:
+        self._on_end = on_end
+        self._appender.submit(self)
+
+    def cancel(self) -> bool:
+        if was_queued := self._appender.withdraw(self):
+            self.finish([])
+        return was_queued
 
     def finish(self, result: list[Entry] | Exception) -> None:
         self.result = result
-        self.done.set()
+        self._on_end()
+
+    def unwrap(self) -> list[Entry]:
+        assert self.result is not None
+        if isinstance(self.result, Exception):
+            raise self.result
+        return self.result
 
 
 class Appender:
@@ -43,50 +60,54 @@ class Appender:
     def __init__(self, host: Host, lineage: Lineage) -> None:
         self._host, self._lineage = host, lineage
         self._overtakings = 0
-        self._queue: dict[_Request, None] = {}
+        self._queue: dict[AppendRequest, bool] = {}
         self._queued = trio.Event()
+        self._has_stopped = False
 
     async def append(self, kind: int, bodies: Sequence[bytes]) -> list[Entry]:
-        """Store all entries or none. Once their commit has begun, the call can no longer be cancelled."""
-        if not bodies:
-            await trio.lowlevel.checkpoint()
-            return []
-        await trio.lowlevel.checkpoint_if_cancelled()
-        request = _Request([EntryDraft(APPLICATION_LANE, kind, body) for body in bodies])
-        self._queue[request] = None
-        self._queued.set()
-        try:
-            await request.done.wait()
-        except trio.Cancelled:
-            if request in self._queue:
-                del self._queue[request]
-                raise
-            with trio.CancelScope(shield=True):  # The cancellation takes effect at the caller's next checkpoint.
-                await request.done.wait()
-        if isinstance(request.result, Exception):
-            raise request.result
-        return request.result
+        """Append from a task of the node's thread."""
+        await complete(request := AppendRequest(self, kind, bodies))
+        return request.unwrap()
+
+    def submit(self, request: AppendRequest) -> None:
+        if self._has_stopped:
+            request.finish(trio.ClosedResourceError(f"the node of {self._host.certificate.name} is closed"))
+        elif not request.drafts:
+            request.finish([])
+        else:
+            self._queue[request] = True
+            self._queued.set()
+
+    def withdraw(self, request: AppendRequest) -> bool:
+        """Return False if the request has left the queue already."""
+        return self._queue.pop(request, False)
 
     @trio.lowlevel.enable_ki_protection
     async def run(self) -> None:
-        while True:
-            await self._queued.wait()
-            requests, self._queue, self._queued = list(self._queue), {}, trio.Event()
-            try:
-                with trio.CancelScope(shield=True):
-                    await self._commit(self._admit(requests))
-            except BaseException as error:
-                # Each caller gets the failure. Ctrl-C also ends the node, and must leave none of them waiting.
-                failure = (
-                    error if isinstance(error, Exception) else trio.BrokenResourceError("the node was interrupted")
-                )
-                for request in requests:
-                    if not request.done.is_set():
-                        request.finish(failure)
-                if failure is not error:
-                    raise
+        try:
+            while True:
+                await self._queued.wait()
+                requests, self._queue, self._queued = list(self._queue), {}, trio.Event()
+                await self._serve(requests)
+        finally:
+            unserved, self._queue, self._has_stopped = self._queue, {}, True
+            for request in unserved:
+                self.submit(request)
 
-    def _admit(self, requests: Sequence[_Request]) -> list[_Request]:
+    async def _serve(self, requests: Sequence[AppendRequest]) -> None:
+        try:
+            with trio.CancelScope(shield=True):
+                await self._commit(self._admit(requests))
+        except BaseException as error:
+            # Each caller gets the failure. Ctrl-C also ends the node, and must leave none of them waiting.
+            failure = error if isinstance(error, Exception) else trio.BrokenResourceError("the node was interrupted")
+            for request in requests:
+                if request.result is None:
+                    request.finish(failure)
+            if failure is not error:
+                raise
+
+    def _admit(self, requests: Sequence[AppendRequest]) -> list[AppendRequest]:
         """Refuse the requests that peers would not accept, and return the others."""
         name, usage, admitted = self._host.certificate.name, replace(self._host.usage(APPLICATION_LANE)), []
         if self._host.is_revoked:
@@ -103,7 +124,7 @@ class Appender:
                 request.finish(LocalError(f"{problem}; write less, or enrol a new member"))
         return admitted
 
-    async def _commit(self, requests: Sequence[_Request]) -> None:
+    async def _commit(self, requests: Sequence[AppendRequest]) -> None:
         if drafts := [draft for request in requests for draft in request.drafts]:
             entries = iter(await self._host.with_pen(partial(self._write, drafts)))
             for request in requests:

@@ -13,7 +13,7 @@ from typing import Generic, TypeVar, TypeVarTuple
 import outcome
 import trio
 
-from mesh.node.calls import Calls, MakeCalls
+from mesh.node.calls import Calls, Job, MakeCalls
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -37,6 +37,49 @@ async def _finish(future: asyncio.Future[_Result]) -> _Result:
     return future.result()
 
 
+class _Mailbox:
+    """Runs functions in another thread, in order. A burst of them costs one wake-up."""
+
+    def __init__(self, wake: Callable[[Callable[[], None]], None]) -> None:
+        self._wake, self._is_awake = wake, False
+        self._functions = deque[Callable[[], object]]()
+
+    def post(self, function: Callable[[], object]) -> None:
+        self._functions.append(function)
+        if not self._is_awake:
+            self._is_awake = True
+            self._wake(self._drain)
+
+    def _drain(self) -> None:
+        self._is_awake = False
+        while self._functions:
+            self._functions.popleft()()
+
+
+class _TaskJob(Generic[_Result]):
+    """Runs a trio function in a task of its own."""
+
+    def __init__(self, calls: _AsyncioCalls, function: Callable[[], Awaitable[_Result]]) -> None:
+        self._calls, self._function, self._scope = calls, function, trio.CancelScope()
+        self.results: list[outcome.Outcome[_Result]] = []
+
+    def start(self, on_end: Callable[[], None]) -> None:
+        self._calls.spawn(partial(self._run, on_end))
+
+    def cancel(self) -> bool:
+        self._scope.cancel()
+        return False
+
+    async def _run(self, on_end: Callable[[], None]) -> None:
+        with self._scope:
+            try:
+                with self._calls.track():
+                    self.results.append(outcome.Value(await self._function()))
+            except Exception as error:  # noqa: BLE001
+                self.results.append(outcome.Error(error))
+        on_end()
+
+
 class _AsyncioCalls(Calls):
     """Carries calls to the trio thread, in which it is created, and their results back."""
 
@@ -44,40 +87,56 @@ class _AsyncioCalls(Calls):
         super().__init__(name)
         self._loop, self._token = loop, trio.lowlevel.current_trio_token()
         self._unstarted = deque[Callable[[], Awaitable[None]]]()
+        self._to_application = _Mailbox(partial(_call_soon, loop))
+        self._to_node = _Mailbox(lambda drain: _call_soon(loop, partial(self._run_in_node, drain)))
+        """It waits until the tasks that are ready have run, so that their appends share a commit."""
+
+    def _run_in_node(self, drain: Callable[[], None]) -> None:
+        try:
+            self._token.run_sync_soon(drain)
+        except trio.RunFinishedError:
+            drain()  # The node is closed, so this only refuses the jobs.
 
     async def run(self, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments) -> _Result:
-        loop, scope = asyncio.get_running_loop(), trio.CancelScope()
-        results: list[outcome.Outcome[_Result]] = []
-        done = loop.create_future()
+        await self.run_job(job := _TaskJob(self, partial(function, *arguments)))
+        if not job.results:
+            raise self._closed_error()
+        return job.results.pop().unwrap()
 
-        async def call() -> None:
-            with scope:
-                try:
-                    with self.track():
-                        results.append(outcome.Value(await function(*arguments)))
-                except Exception as error:  # noqa: BLE001
-                    results.append(outcome.Error(error))
-            _call_soon(loop, partial(done.set_result, None))
+    async def run_job(self, job: Job) -> None:
+        self.require_open()
+        loop = asyncio.get_running_loop()
+        reply = self.notify if loop is self._loop else partial(_call_soon, loop)
+        waiter, has_started, has_ended = loop.create_future(), False, False
 
         def start() -> None:
-            if self._is_closed:
-                _call_soon(loop, partial(done.set_result, None))
+            nonlocal has_started
+            if has_started := not self._is_closed:
+                job.start(partial(reply, end))
             else:
-                self._unstarted.append(call)
-                trio.lowlevel.spawn_system_task(self._start_oldest)
+                reply(end)
 
-        with suppress(trio.RunFinishedError):
-            self._token.run_sync_soon(start)
-            try:
-                await asyncio.shield(done)
-            except asyncio.CancelledError:
-                with suppress(trio.RunFinishedError):
-                    self._token.run_sync_soon(scope.cancel)
-                await _finish(done)
-                raise
-        if not results:
+        def end() -> None:
+            nonlocal has_ended
+            has_ended = True
+            if not waiter.done():
+                waiter.set_result(None)
+
+        self._to_node.post(start)
+        try:
+            await waiter
+        except asyncio.CancelledError:
+            if not has_ended:
+                waiter = loop.create_future()
+                self._to_node.post(lambda: self._is_closed or job.cancel())
+                await _finish(waiter)
+            raise
+        if not has_started:
             raise self._closed_error()
-        return results.pop().unwrap()
+
+    def spawn(self, function: Callable[[], Awaitable[None]]) -> None:
+        self._unstarted.append(function)
+        trio.lowlevel.spawn_system_task(self._start_oldest)
 
     async def _start_oldest(self) -> None:
         """Asyncio starts tasks in order, and programs rely on that. Trio does not."""
@@ -92,7 +151,7 @@ class _AsyncioCalls(Calls):
             raise self._closed_error() from None
 
     def notify(self, function: Callable[[], object]) -> None:
-        _call_soon(self._loop, function)
+        self._to_application.post(function)
 
     async def checkpoint(self) -> None:
         await asyncio.sleep(0)

@@ -4,12 +4,36 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeAlias, TypeVar, TypeVarTuple
+from typing import Protocol, TypeAlias, TypeVar, TypeVarTuple
 
 import trio
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
+
+
+class Job(Protocol):
+    """Work in the node's thread that needs no task of its own."""
+
+    def start(self, on_end: Callable[[], None]) -> None:
+        """Begin. Call `on_end` once, at the latest when the node closes."""
+
+    def cancel(self) -> bool:
+        """End the job now if it has done nothing yet, and return True in that case."""
+
+
+async def complete(job: Job) -> None:
+    """Run a job from a trio task. A cancellation that comes too late takes effect at the caller's next checkpoint."""
+    await trio.lowlevel.checkpoint_if_cancelled()
+    ended = trio.Event()
+    job.start(ended.set)
+    try:
+        await ended.wait()
+    except trio.Cancelled:
+        if job.cancel():
+            raise
+        with trio.CancelScope(shield=True):
+            await ended.wait()
 
 
 class Calls:
@@ -35,6 +59,10 @@ class Calls:
         """Run a trio function in the node's thread. Under asyncio, a cancellation can discard its result."""
         with self.track():
             return await function(*arguments)
+
+    async def run_job(self, job: Job) -> None:
+        """Wait until a job has ended. Under asyncio, this costs much less than :meth:`run`."""
+        await self.run(complete, job)
 
     def run_sync(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
         """Run a quick query in the node's thread."""

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
 from mesh.core.kinds import APPLICATION_KINDS
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.node.appender import AppendRequest
 from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Event, ExchangeResult, Retraction
-from mesh.node.forwarding import forward
 from mesh.node.host import IndexHost
 from mesh.node.map_merger import MapMerger
 from mesh.node.map_writes import check_name
@@ -92,7 +92,8 @@ class Node:
         bodies = list(bodies)
         for body in bodies:
             _check_entry(kind, body)
-        return await self._host.calls.run(self._host.appender.append, int(kind), bodies)
+        await self._host.calls.run_job(request := AppendRequest(self._host.appender, int(kind), bodies))
+        return request.unwrap()
 
     def read(self, cursor: Cursor | None = None, *, untrusted: bool = False) -> AsyncIterator[Event]:
         """Iterate over the events after `cursor`, and stop when none is left.
@@ -157,6 +158,8 @@ class Node:
             LocalError: This node is already forwarding to `name`, or its member is revoked.
             StorageError: The progress cannot be saved.
         """
+        from mesh.node.forwarding import forward  # noqa: PLC0415
+
         check_name(name, "a destination's name")
         if name in self._forwarding:
             raise LocalError(f"{self.name} is already forwarding to {name!r}")

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import math
 import signal
 import threading
 
@@ -10,6 +11,7 @@ import trio
 
 from mesh.errors import LocalError, StorageError
 from mesh.node import Cursor
+from mesh.node.appender import Appender
 from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import run_script
@@ -75,6 +77,51 @@ async def test_calls_take_effect_in_the_order_of_their_tasks(mesh):
         board = await a.map("m")
         await asyncio.gather(*(board.set("k", number) for number in range(10)))
         assert board["k"] == 9
+
+
+@on_asyncio
+async def test_ready_tasks_share_a_commit_and_only_an_append_that_is_still_queued_is_cancelled(mesh):
+    async with mesh.open("a") as a:
+        appender, loop = host_of(a).appender, asyncio.get_running_loop()
+        commits, write, withdraw = [], appender._write, appender.withdraw
+        is_writing, may_finish = asyncio.Event(), threading.Event()
+
+        def hold_commit(drafts, writer):
+            commits.append(len(drafts))
+            loop.call_soon_threadsafe(is_writing.set)
+            may_finish.wait(DEADLINE_S)
+            return write(drafts, writer)
+
+        appender._write = hold_commit
+        begun = [asyncio.create_task(a.append(1000, b"begun")) for _ in range(20)]
+        await is_writing.wait()
+        queued = asyncio.create_task(a.append(1000, b"queued"))
+        await asyncio.sleep(0)
+        queued.cancel()
+        await asyncio.wait([queued])
+        appender.withdraw = lambda request: withdraw(request) or bool(may_finish.set())
+        begun[0].cancel()
+        await asyncio.wait(begun[:1])
+        assert queued.cancelled() and begun[0].cancelled()
+        assert (commits, [entry.body for entry in await read(a)]) == ([20], [b"begun"] * 20)
+
+
+@on_asyncio
+async def test_append_is_refused_once_the_appender_has_stopped(mesh):
+    async with mesh.open("a") as a:
+        host = host_of(a)
+        host.appender = appender = Appender(host, host._lineage)
+
+        async def run_and_stop():
+            with trio.CancelScope(deadline=-math.inf):
+                await appender.run()
+
+        queued = asyncio.create_task(a.append(1000, b""))
+        await asyncio.sleep(0)
+        await host.calls.run(run_and_stop)
+        for call in (queued, a.append(1000, b"")):
+            with pytest.raises(trio.ClosedResourceError):
+                await call
 
 
 @on_asyncio
