@@ -121,6 +121,8 @@ class DetectedChip:
     """Opaque handle for :meth:`Antenna.activate`."""
     began_us: int
     """Monotonic time of the successful poll in microseconds. Tap latency is measured from here."""
+    was_there_at_start: bool = False
+    """True if no poll has found the field empty since the program started."""
 
 
 class Antenna(Protocol):

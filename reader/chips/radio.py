@@ -12,6 +12,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -205,6 +206,7 @@ class LazyRadio:
     def __init__(self, path: str) -> None:
         self._path = path
         self._radio: Antenna | None = None
+        self._was_ever_empty = False
 
     @property
     def warnings(self) -> tuple[tuple[str, str], ...]:
@@ -215,10 +217,12 @@ class LazyRadio:
         if self._radio is None:
             self._radio = open_radio(self._path)
         try:
-            return self._radio.poll(keep_field=keep_field)
+            found = self._radio.poll(keep_field=keep_field)
         except NoReaderDevice:
             self.close()
             raise
+        self._was_ever_empty |= found is None
+        return found if found is None or self._was_ever_empty else replace(found, was_there_at_start=True)
 
     def activate(self, found: DetectedChip) -> ChipProfile:
         assert self._radio is not None, "poll() must be called first"

@@ -38,7 +38,7 @@ from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
 from reader.tap.commands import BankCardResult, Barrier, Command, Display, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.machine import TapState
-from reader.tap.phases import Armed, IntentPending, Unfinished
+from reader.tap.phases import Armed, ConfirmingCharge, IntentPending, Unfinished
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapJournal, TapVenue
 from reader.tap.recovery import REFUND_CANCELLED
 from reader.tap.state import order_notice
@@ -128,7 +128,6 @@ class TapLoop:
         self._is_after_refusal = False
         self._paid_uids = set[bytes]()
         """The wristbands that paid since the field was last empty. The next order may be another guest's."""
-        self._was_never_empty = True
         self._prompt_due = False
 
     @property
@@ -196,10 +195,9 @@ class TapLoop:
             case RefundOrder(order=order):
                 await self._arm(next_basket(order))
             case VoidLastSale(cashier, supervisor, authorised):
-                tap_id, order = self._runtime.random_bytes(TAP_ID_BYTES), self.machine.tap_id
+                self._handled_uid = None
+                tap_id = self._runtime.random_bytes(TAP_ID_BYTES)
                 await self._dispatch(events.VoidLast(tap_id, cashier, self._runtime.unix_ms(), supervisor, authorised))
-                if self.machine.tap_id != order:  # A split payment refuses the void, and stays armed.
-                    self._handled_uid = None
             case _:
                 await self._dispatch(command)
 
@@ -251,7 +249,7 @@ class TapLoop:
             self._misses += 1
             if self._misses >= MISSES_TO_BE_GONE:
                 self._handled_uid = self._refused_uid = None
-                self._paid_uids, self._was_never_empty = set(), False
+                self._paid_uids.clear()
             return
         self._misses = 0
         if isinstance(polled, bytes):
@@ -298,13 +296,16 @@ class TapLoop:
         with timed_lock(self._venue.locked(), "views_us"):
             read = contents.to_event(self._checkout, found.began_us)
             self.recorder.mark(Measure.VERIFY)
+            if found.was_there_at_start and self._checkout.was_last_writer(read.presented):
+                self._paid_uids.add(found.uid)  # It may have paid just before a restart.
+                if isinstance(self.machine.phase, Armed | ConfirmingCharge) and not self._is_order_bound():
+                    self._prompt_due = True
+                    self.recorder.end()
+                    return found.uid
             self._checkout.handle(read)
         self.recorder.mark(Measure.RISK)
         self._run_blocking_effects(chip)
         self.on_read(read.presented)
-        last_sale = self.machine.last_sale if self._was_never_empty else None
-        if last_sale is not None and read.presented.card in (payment.card for payment in last_sale.payments):
-            self._paid_uids.add(found.uid)  # It may have been lying here since before a restart.
         return chip
 
     def _is_order_bound(self) -> bool:
@@ -371,6 +372,7 @@ class TapLoop:
             case JournalTransaction(on_durable=events.CommitDurable()):
                 self._journal.commit(action)
                 self.recorder.mark(Measure.COMMIT)
+                self._note_payment()
             case JournalTransaction():
                 self._journal.commit(action)
             case events.WriteSlot():
@@ -441,16 +443,19 @@ class TapLoop:
                 self.recorder.mark_decided(tap_id, Measure.REFUSED)
             case events.Amber(notice=notice, tap_id=tap_id) if notice in UNFINISHED_NOTICES:
                 self.recorder.mark_decided(tap_id, Measure.UNFINISHED)
-            case events.Amber(
-                notice=events.TapNotice.CHECK_ANSWERED
-                | events.TapNotice.CHECK_UNANSWERED
-                | events.TapNotice.BALANCE_SYNCED
-            ):
+            case events.Amber(notice=events.TapNotice.BALANCE_SYNCED):
+                self._paid_uids.discard(self._handled_uid or b"")  # Its payout follows.
+                self._handled_uid = None
+            case events.Amber(notice=events.TapNotice.CHECK_ANSWERED | events.TapNotice.CHECK_UNANSWERED):
                 # A wristband that was left on the reader need not be taken away first.
                 self._handled_uid = None
             case _:
                 pass
         self._display.show(screen, stages_ms)
         self.recorder.mark_shown()
-        if isinstance(screen, events.Green) and self._handled_uid is not None:
+        if isinstance(screen, events.Green):
+            self._note_payment()
+
+    def _note_payment(self) -> None:
+        if self._handled_uid is not None:
             self._paid_uids.add(self._handled_uid)

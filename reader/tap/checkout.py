@@ -30,7 +30,7 @@ from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.tap_body import AbortBody
 from mesh.payments.entries.transaction import CREDITS
-from mesh.payments.entries.wristband_record import decode_record, key_id, record_hash
+from mesh.payments.entries.wristband_record import decode_record, key_id, reader_field, record_hash
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.online_check import CheckRequest
 from mesh.payments.views.wristbands.standing import WristbandStanding
@@ -261,6 +261,12 @@ class Checkout:
             state, _effects = handle(state, events.CardCharged(), context)
         return any(
             isinstance(effect, events.StoreIntent | events.WriteSlot) for effect in handle(state, read, context)[1]
+        )
+
+    def was_last_writer(self, presented: PresentedWristband) -> bool:
+        view = presented.view
+        return isinstance(view, ValidWristband) and view.record.reader == reader_field(
+            view.record.version, self._key_id
         )
 
     def has_history(self, presented: PresentedWristband) -> bool:

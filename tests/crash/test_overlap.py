@@ -79,23 +79,27 @@ async def enter(life, *commands):
         await trio.sleep(1)
 
 
-@pytest.mark.parametrize("meanwhile", ["refused void", "another wristband pays", "restart"])
+@pytest.mark.parametrize("meanwhile", ["refused void", "another wristband pays", "paid a part"])
 def test_resting_wristband_does_not_pay_whatever_happens_meanwhile(vfs, tmp_path, meanwhile):
     bar = Bar(vfs, tmp_path)
     band = prepare_venue(bar, Chip.NTAG213).band
 
     async def pay(life):
         life.counter.present(band)
-        await enter(life, SALE)
+        if meanwhile == "paid a part":
+            await enter(life, NewOrder(Operation.TOP_UP, 5000))
+            life.counter.remove_wristband()
+            await enter(life, NewOrder(Operation.SALE, 5100))
+            life.counter.present(band)
+            await trio.sleep(1)
+            await enter(life, Pay(PaymentMethod.WRISTBAND), Pay(PaymentMethod.CASH))
+        else:
+            await enter(life, SALE)
         assert greens(life) == 1
         if meanwhile == "another wristband pays":
             life.counter.present(EmulatedWristband("other", blank_image(b"another1", Chip.NTAG213)))
             await enter(life, NewOrder(Operation.TOP_UP, 500))
             assert greens(life) == 2
-        if meanwhile != "restart":
-            await next_order(life)
-
-    async def next_order(life):
         life.counter.present(band)
         await trio.sleep(1)
         before = band.image.memory
@@ -109,7 +113,6 @@ def test_resting_wristband_does_not_pay_whatever_happens_meanwhile(vfs, tmp_path
         assert isinstance(await life.holds(band), Green)
 
     assert bar.live(pay)
-    assert meanwhile != "restart" or bar.live(next_order)
 
 
 def test_intent_is_dropped_without_waiting_for_a_slow_page(vfs, tmp_path):

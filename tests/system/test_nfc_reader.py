@@ -232,3 +232,18 @@ def test_ntag215_handles_payments_torn_writes_and_rollbacks(bar: Reader, band: P
     reader.type("sale 1.00")
     red = outcome(reader)
     assert red["reason"] == "older_state" and "EUR 6.50 at Bar " in red["detail"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_typed_early", [False, True])
+def test_wristband_that_lay_on_the_reader_during_a_restart_must_leave_before_it_pays(bar, is_typed_early):
+    bar.start()
+    bar.present()
+    bar.request("topup 20", "green")
+    bar.program.quit()
+    reader = bar.start()
+    if not is_typed_early:
+        reader.until("balance")
+    reader.type("sale 2")
+    assert [reader.until("amber", "green").get("notice") for _ in range(2)] == ["armed", "take_away"]
+    assert bar.present_again() and bar.request("sale 3", "green")["balance_minor"] == 1700
