@@ -128,6 +128,8 @@ class TapLoop:
         self._is_after_refusal = False
         self._paid_uids = set[bytes]()
         """The wristbands that paid since the field was last empty. The next order may be another guest's."""
+        self._payer_uid = b""
+        """The latest of them, until another order is armed."""
         self._prompt_due = False
 
     @property
@@ -188,6 +190,8 @@ class TapLoop:
                 self._checkout.on_terminal_result(result, request)
                 await self._run_effects(None)
             case Pay(PaymentMethod.WRISTBAND):
+                if self.machine.partial is not None:  # Staff ask for the rest, which the same guest may pay.
+                    self._paid_uids.discard(self._payer_uid)
                 self._handled_uid = None
                 await self._dispatch(command)
             case RefundOrder(history_version=version) if self._recovery and not self._recovery.is_current(version):
@@ -202,7 +206,7 @@ class TapLoop:
                 await self._dispatch(command)
 
     async def _arm(self, basket: Basket, amends: bytes = b"") -> None:
-        self._handled_uid = None
+        self._handled_uid, self._payer_uid = None, b""
         self._prompt_due = bool(self._paid_uids) and not basket.card and basket.refund_method is None
         await self._dispatch(events.Arm(basket, amends))
 
@@ -444,7 +448,7 @@ class TapLoop:
             case events.Amber(notice=notice, tap_id=tap_id) if notice in UNFINISHED_NOTICES:
                 self.recorder.mark_decided(tap_id, Measure.UNFINISHED)
             case events.Amber(notice=events.TapNotice.BALANCE_SYNCED):
-                self._paid_uids.discard(self._handled_uid or b"")  # Its payout follows.
+                self._paid_uids.discard(self._payer_uid)  # Its payout follows.
                 self._handled_uid = None
             case events.Amber(notice=events.TapNotice.CHECK_ANSWERED | events.TapNotice.CHECK_UNANSWERED):
                 # A wristband that was left on the reader need not be taken away first.
@@ -458,4 +462,5 @@ class TapLoop:
 
     def _note_payment(self) -> None:
         if self._handled_uid is not None:
-            self._paid_uids.add(self._handled_uid)
+            self._payer_uid = self._handled_uid
+            self._paid_uids.add(self._payer_uid)

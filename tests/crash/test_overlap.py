@@ -92,7 +92,7 @@ def test_resting_wristband_does_not_pay_whatever_happens_meanwhile(vfs, tmp_path
             await enter(life, NewOrder(Operation.SALE, 5100))
             life.counter.present(band)
             await trio.sleep(1)
-            await enter(life, Pay(PaymentMethod.WRISTBAND), Pay(PaymentMethod.CASH))
+            await enter(life, Pay(PaymentMethod.CASH))
         else:
             await enter(life, SALE)
         assert greens(life) == 1
