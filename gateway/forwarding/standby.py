@@ -61,6 +61,8 @@ class Standby:
         self._version = 0
         self._heard: dict[bytes, _Heard] = {}
         self._carriers: set[int] = set()
+        self._offline: set[int] = set()
+        """The better-ranked devices that failed while another uplink of the site worked."""
         self._suspects: dict[int, float] = {}
         """Until when each device is ignored, because entries did not settle while it claimed to work."""
         self._unsettled: dict[bytes, tuple[int, int]] = {}
@@ -90,7 +92,10 @@ class Standby:
             self.is_waiting = False
         if is_working or self.is_waiting:
             self._worked_at = now
-        is_shared_outage = now - self._worked_at > _OUTAGE_S and any(log.newest.uplink for log in better)
+        trying = {log.device.serial for log in better if log.newest.uplink}
+        if is_working or carriers:
+            self._offline = trying - serials
+        is_shared_outage = now - self._worked_at > _OUTAGE_S and bool(trying - self._offline)
         self.deference_s = _DEFERENCE_S if is_shared_outage else 0.0
 
     def _read_changes(self, now: float) -> None:
