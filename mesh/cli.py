@@ -18,10 +18,13 @@ from mesh.commands.output import exit_on_error
 from mesh.errors import LocalError
 from mesh.redaction import redact, redact_address
 from mesh.shell.system.garbage_collector import importing_without_collection
+from mesh.shell.system.process import write_utf8
 from mesh.version import VERSION
 
 COMMANDS_GROUP: Final = "tapmesh.commands"
+_LINUX_COMMANDS: Final = frozenset({"bench", "board", "selftest", "sim"})
 _LOAD_ERRORS: Final = (ImportError, AttributeError, SyntaxError)
+_REINSTALL: Final = "The other commands still work; reinstall tapmesh with its dependencies to repair this one."
 
 
 class CommandUnavailable(LocalError):
@@ -43,13 +46,15 @@ class LazyGroup(click.Group):
         point = self._entry_points().get(cmd_name)
         if point is None:
             return super().get_command(ctx, cmd_name)
+        if sys.platform != "linux" and cmd_name in _LINUX_COMMANDS:
+            return _placeholder_command(cmd_name, "needs Linux", "Run it on a board or another Linux machine.")
         try:
             with importing_without_collection():
                 command = point.load()
         except _LOAD_ERRORS as error:
-            return _placeholder_command(cmd_name, f"{type(error).__name__}: {error}")
+            return _placeholder_command(cmd_name, f"cannot be loaded ({type(error).__name__}: {error})", _REINSTALL)
         if not isinstance(command, click.Command):
-            return _placeholder_command(cmd_name, f"{point.value} is not a command")
+            return _placeholder_command(cmd_name, f"cannot be loaded ({point.value} is not a command)", _REINSTALL)
         from mesh.commands.settings import with_settings  # noqa: PLC0415 - keeps --help and --version fast
 
         _disable_summary_truncation(command)
@@ -99,17 +104,13 @@ def _disable_summary_truncation(command: click.Command) -> None:
             _disable_summary_truncation(subcommand)
 
 
-def _placeholder_command(name: str, reason: str) -> click.Command:
+def _placeholder_command(name: str, problem: str, remedy: str) -> click.Command:
     def fail(**_ignored: object) -> None:
-        raise CommandUnavailable(
-            f"'tapmesh {name}' cannot be loaded ({reason}). Nothing was changed. The other commands still work; "
-            "reinstall tapmesh with its dependencies to repair this one."
-        )
+        raise CommandUnavailable(f"'tapmesh {name}' {problem}. Nothing was changed. {remedy}")
 
     arguments = click.Argument(["anything"], nargs=-1, type=click.UNPROCESSED)
     settings = {"ignore_unknown_options": True, "help_option_names": []}
-    summary = f"(cannot be loaded: {reason})"
-    return click.Command(name, callback=fail, params=[arguments], context_settings=settings, short_help=summary)
+    return click.Command(name, callback=fail, params=[arguments], context_settings=settings, short_help=problem)
 
 
 @click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
@@ -125,3 +126,4 @@ def main() -> None:
 
     'tapmesh COMMAND --help' has options and examples. The manual begins at docs/README.md.
     """
+    write_utf8()

@@ -21,6 +21,7 @@ from gateway.backends.progress import SNAPSHOT_TABLE, find_cursor, record_snapsh
 from gateway.settlement.storage.database import BUSY_MS, select, transaction
 from gateway.upstreams.addresses import display_name
 from mesh.errors import LocalError, StorageError
+from mesh.shell.system.wal import durability_pragmas
 
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS backend (address TEXT PRIMARY KEY, told INTEGER NOT NULL) WITHOUT ROWID;
@@ -161,6 +162,7 @@ def _rewind_file(path: Path, names: Collection[str], since_s: float) -> list[str
     try:
         with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)) as db:
             db.set_busy_timeout(BUSY_MS)
+            db.execute(durability_pragmas("FULL"))
             known = [address for (address,) in select(db, "SELECT address FROM backend ORDER BY address")]
             chosen = [address for address in known if not names or display_name(address) in names]
             with transaction(db):

@@ -29,6 +29,7 @@ from mesh.errors import LocalError, StorageError
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.shell.system.wal import durability_pragmas
 
 LOCAL_LEDGER_FILE: Final = "backends.db"
 ACCOUNTS_LEDGER_FILE: Final = "backends-accounts.db"
@@ -55,7 +56,7 @@ class LocalLedger(SqliteLedger):
     def __init__(self, path: Path, root: VenueRoot) -> None:
         super().__init__(path, root)
         # Commits need no fsync: entries lost in a power cut are posted again from the logs.
-        self._db.execute("PRAGMA synchronous=NORMAL")
+        self._db.execute(durability_pragmas("NORMAL"))
         self.outbox = BackendOutbox(self._db)
         self._names = DeviceNames(self._rows, self._logs)
         self._accounts.on_posted = self._enqueue_changes

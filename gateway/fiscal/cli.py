@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -33,6 +32,7 @@ from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import read_file, require_absent, write_new_file
+from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -102,7 +102,7 @@ def run(
     start = partial(run_agent, takes_over=takes_over, retries_rejected=retries_rejected, timeout_s=patience_s)
 
     async def main() -> None:
-        with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+        with receive_signals() as signals:
             async with (
                 open_monitor(fiscal_metrics, "fiscal", directory, output) as monitor,
                 trio.open_nursery() as nursery,

@@ -22,6 +22,7 @@ from gateway.settlement.storage.fiscal_connection import FiscalLease
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import make_new_directory
 from mesh.shell.system.lock import StoreInUse, lock_directory
+from mesh.shell.system.wal import durability_pragmas
 
 DIRECTORY: Final = "fiscal"
 FILE: Final = "outbox.db"
@@ -265,7 +266,7 @@ def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
         with lock_directory(fiscal_directory), closing(_connect(fiscal_directory / FILE, flags)) as db:
             with _storage_errors():
                 db.execute("PRAGMA journal_mode=wal")
-                db.execute("PRAGMA synchronous=FULL")
+                db.execute(durability_pragmas("FULL"))
                 with db:
                     if not db.pragma("user_version"):
                         db.execute(_SCHEMA + _UPGRADE_TO_2)

@@ -14,6 +14,8 @@ from typing import Any, Final, NamedTuple
 import apsw
 
 from mesh.errors import LocalError, StorageError
+from mesh.shell.system.files import open_descriptor
+from mesh.shell.system.wal import durability_pragmas
 
 CLAIMS_FILE: Final = "claims.db"
 _APPLICATION_ID: Final = 0x74617067  # "tapg"
@@ -78,7 +80,7 @@ class ClaimStore:
         self._path = directory / CLAIMS_FILE
         with self._translating_errors():
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            os.close(os.open(self._path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600))
+            os.close(open_descriptor(self._path, os.O_CREAT | os.O_RDWR))
             self._db = apsw.Connection(str(self._path))
         try:
             self._prepare(venue_id)
@@ -88,7 +90,7 @@ class ClaimStore:
 
     def _prepare(self, venue_id: bytes) -> None:
         self._db.set_busy_timeout(_BUSY_MS)
-        self._query("PRAGMA synchronous=EXTRA; PRAGMA secure_delete=ON")
+        self._query(f"{durability_pragmas('EXTRA')}; PRAGMA secure_delete=ON")
         if not self._query("SELECT 1 FROM sqlite_schema"):
             with self._translating_errors(), self._db:
                 self._db.execute(_SCHEMA)

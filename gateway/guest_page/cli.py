@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import signal
 from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
@@ -24,7 +22,9 @@ from mesh.payments.service.program import EndpointType
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import require_creatable, write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.output import Output, log_to_stderr
+from mesh.shell.system.process import lower_priority
 from mesh.shell.system.standard_output import queue_standard_output
 
 _NICENESS: Final = 10
@@ -99,12 +99,12 @@ def run(
     queue_standard_output(as_json=as_json)
     with open_site(read_page_settings(settings_file), ledger_address, state) as site:
         freeze_loaded_objects()
-        os.nice(_NICENESS)
+        lower_priority(_NICENESS)
         trio.run(_serve, GuestServer(site, proxies, log_to_stderr), endpoint, Output(as_json))
 
 
 async def _serve(server: GuestServer, endpoint: Endpoint, output: Output) -> None:
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+    with receive_signals() as signals:
         try:
             listeners = await trio.open_tcp_listeners(endpoint.port, host=endpoint.host)
         except OSError as error:

@@ -22,6 +22,7 @@ from mesh.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import create_file, require_creatable
+from mesh.shell.system.process import user_id
 
 EXPORTS_DIRECTORY: Final = "exports"
 BACKUP_PREFIX: Final = "full-backup"
@@ -92,6 +93,7 @@ def _add_member(archive: tarfile.TarFile, source: Path, name: str) -> None:
 
     def without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
         member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+        member.mode &= 0o700 if user_id() is None else 0o7777  # Linux would refuse keys with the modes from Windows.
         return member
 
     archive.add(source, name, recursive=False, filter=without_owner)

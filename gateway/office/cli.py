@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -24,6 +23,7 @@ from mesh.office.location import is_venue, nearby_venues, remember_venue
 from mesh.payments.service.program import EVERY_INTERFACE
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads
+from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.output import Output
 
 LOOPBACK: Final = "127.0.0.1"
@@ -93,7 +93,7 @@ def _choose_directory(venue: Path | None) -> Path:
 
 
 async def _serve_until_signal(state: Office, port: int | None, announce: Callable[[str], None]) -> None:
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+    with receive_signals() as signals:
         async with trio.open_nursery() as nursery:
             announce(await nursery.start(serve_office, state, port))
             await anext(signals)

@@ -6,7 +6,6 @@ the ledger and so delays no upload. A query refreshes it if it is far behind, as
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager, suppress
@@ -25,7 +24,8 @@ from mesh.payments.views.night.faults import StoredHoldings
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.shell.system.lock import try_lock
+from mesh.shell.system.lock import try_locking
+from mesh.shell.system.process import belongs_to_another_user, lower_priority
 
 VIEWS_FILE: Final = "settlement-views.db"
 SERVICE_LAG_ENTRIES: Final = 4_000
@@ -62,10 +62,10 @@ def open_ledger_holdings(directory: Path, certificate: DeviceCertificate, root: 
 
 def refresh_checkpoint(directory: Path, root: VenueRoot) -> None:
     """Fold the new entries into the checkpoint, unless another process is doing so or another user owns it."""
-    if directory.stat().st_uid != os.geteuid():
+    if belongs_to_another_user(directory.stat()):
         return
-    with (directory / _LOCK_FILE).open("ab") as lock, closing(CheckpointFile(directory / VIEWS_FILE)) as file:
-        if not try_lock(lock.fileno()):
+    with try_locking(directory / _LOCK_FILE) as is_ours, closing(CheckpointFile(directory / VIEWS_FILE)) as file:
+        if not is_ours:
             return
         with _continue_from(file, directory, root) as (holdings, _):
             unsaved = 0
@@ -111,7 +111,7 @@ async def keep_checkpoint(
 
 
 def _main(directory: Path) -> None:
-    os.nice(_LOWEST_PRIORITY)
+    lower_priority(_LOWEST_PRIORITY)
     freeze_loaded_objects()
     try:
         refresh_checkpoint(directory, read_device_certificates(directory)[0])

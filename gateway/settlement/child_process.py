@@ -8,6 +8,7 @@ from pathlib import Path
 import trio
 
 from mesh.errors import LocalError
+from mesh.shell.system.process import shielded_from_ctrl_c
 
 
 class ChildFailed(LocalError):
@@ -18,9 +19,8 @@ async def run_module(module: str, directory: Path) -> bytes:
     """Run a module with a service's directory as its argument, and return its output. Cancellation terminates it."""
     command = [sys.executable, "-P", "-m", module, str(directory)]
     try:
-        # Its own session keeps Ctrl-C from it.
         child = await trio.run_process(
-            command, capture_stdout=True, capture_stderr=True, check=False, start_new_session=True
+            command, capture_stdout=True, capture_stderr=True, check=False, **shielded_from_ctrl_c()
         )
     except OSError as error:
         raise ChildFailed(str(error)) from error

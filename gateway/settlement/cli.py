@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
@@ -41,6 +40,7 @@ from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -124,7 +124,7 @@ def run(
     async def main() -> None:
         events = ServiceEvents(note, on_upload, on_active, on_standby)
         options = ServiceOptions(after_restore, shop_listener(shop_port, directory, output), mdns, interface)
-        with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+        with receive_signals() as signals:
             async with (
                 open_monitor(metrics, "settlement", directory, output) as monitor,
                 trio.open_nursery() as nursery,

@@ -19,8 +19,8 @@ from gateway.settlement.storage.fiscal_connection import FileFiscalConnection
 from gateway.settlement.storage.schema import create_missing_tables
 from gateway.settlement.storage.store import ActiveLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.shell.identity.restore_detection import birth_time
 from mesh.shell.monitoring.monitor import Monitor
+from mesh.shell.system.file_identity import identify_file
 from mesh.shell.system.log_levels import Level
 
 MIGRATED_FILE: Final = f"{DATABASE_FILE}.migrated"
@@ -86,12 +86,13 @@ class FileStore:
                 report(warning)
             is_new = not self.exists()
             ledger = SqliteLedger(self.path, self.root, new_epoch=new_epoch or warning is not None, progress=report)
-            # A copy of the file has another birth time, and a backup another epoch.
-            marker = self.directory / f"original-{birth_time(self.path)}-{ledger.epoch.hex()}"
+            # A copy of the file has another identity, and a backup another epoch.
+            identity = identify_file(self.path)
+            marker = self.directory / f"original-{identity.name}-{ledger.epoch.hex()}"
             if is_new:
                 with suppress(OSError):
                     marker.touch(0o600)
-            ledger.is_original = marker.exists()
+            ledger.is_original = identity.is_unique and marker.exists()
             return ledger
 
         with closing(await trio.to_thread.run_sync(open_ledger)) as ledger:

@@ -7,10 +7,8 @@ URLs. Deadlines measure inactivity, because a large body can take minutes over a
 from __future__ import annotations
 
 import math
-import select
 import socket
 import ssl
-import struct
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import replace
@@ -33,13 +31,13 @@ from gateway.upstreams.watchdog import POLL_S, Watchdog, measure_progress, tcp_k
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
 from mesh.shell.net.causes import root_cause
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.sockets import has_peer_hung_up, reset_on_close
 from mesh.web.http import SEND_BYTES, Request, Response, extend_deadline
 from mesh.web.keepalive import KEEPALIVE_PREFERENCE, run_with_background
 
 _CLOSE_S: Final = 1.0
 _TLS_ROUND_TRIPS: Final = 3
 """Allowed for the TLS handshake, if the link is too slow for `HANDSHAKE_S_MAX`."""
-_HANG_UP: Final = getattr(select, "POLLRDHUP", select.POLLHUP)
 
 
 class HttpClient:
@@ -233,7 +231,7 @@ class _Exchange(httpx2.AsyncByteStream):
         finally:
             self._set_keepalive(is_on=False)
         with suppress(OSError):  # Discard the unsent data, which would compete with the retry.
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            reset_on_close(self._socket)
             self._socket.shutdown(socket.SHUT_RDWR)
         self.scope.cancel()
 
@@ -273,20 +271,12 @@ class _Exchange(httpx2.AsyncByteStream):
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         for offset in range(0, len(self._body), SEND_BYTES):
-            if offset and await self._has_server_hung_up():
+            if offset and await has_peer_hung_up(self._socket):
                 # It may have refused the body. httpcore reads the response after this error, but over TLS it could
                 # not do so after a write that really failed.
                 raise httpcore2.WriteError
             yield self._body[offset : offset + SEND_BYTES]
             extend_deadline(self.scope, HTTP_SILENCE_S_MAX)
-
-    async def _has_server_hung_up(self) -> bool:
-        """Wait until the socket is writable, and return whether that is because the server has closed it."""
-        poll = select.poll()
-        poll.register(self._socket, select.POLLOUT | _HANG_UP)
-        while not (ready := poll.poll(0)):
-            await self._socket.wait_writable()
-        return ready[0][1] != select.POLLOUT
 
     async def read_body(self, response: httpx2.Response, bytes_max: int, *, truncate: bool) -> bytes:
         """Read the body as it was sent, so that a compressed one cannot expand past the limit."""

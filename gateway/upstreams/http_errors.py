@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import ssl
 from dataclasses import dataclass
 from typing import Final
@@ -11,6 +10,7 @@ import h11
 
 from mesh.errors import PeerError
 from mesh.shell.net.tls import is_unexpected_eof
+from mesh.shell.system.sockets import describe_errno
 
 CONNECTION_LOST: Final = "the connection was lost"
 TIMED_OUT: Final = "timed out"
@@ -59,7 +59,7 @@ def describe_cause(cause: BaseException) -> str:
         case BrokenPipeError() | ConnectionResetError():
             return CONNECTION_LOST
         case OSError(errno=int(number)) if number > 0:
-            return os.strerror(number)
+            return describe_errno(number)
         case OSError():
             return cause.strerror or str(cause)
         case h11.RemoteProtocolError():

@@ -23,6 +23,7 @@ from mesh.payments.storage.quarantine import quarantine_replica
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
+from mesh.shell.system.clock import is_kernel_synchronised, set_system_clock
 from mesh.shell.system.files import read_file
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -86,7 +87,7 @@ def show(directory: Path) -> None:
 def set_clock() -> None:
     """Answer one request from tapmesh-clock.socket on standard input."""
     request = sys.stdin.buffer.readline(clock.LINE_BYTES_MAX)
-    echo(clock.answer_request(request, SYSTEM_RUNTIME, clock.is_kernel_synchronised(), clock.set_system_clock))
+    echo(clock.answer_request(request, SYSTEM_RUNTIME, is_kernel_synchronised(), set_system_clock))
 
 
 @device.command("set-aside")

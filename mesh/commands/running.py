@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
 import trio
+
+from mesh.shell.system.interrupts import CTRL_C, receive_signals
 
 _Result = TypeVar("_Result")
 
@@ -19,7 +20,7 @@ def run_interruptible(work: Callable[[], Awaitable[_Result]]) -> _Result:
     """
 
     async def run_until_signal() -> _Result:
-        with trio.open_signal_receiver(signal.SIGINT) as signals:
+        with receive_signals(CTRL_C) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_raise_at_signal, signals)
                 result = await work()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import sys
 from functools import partial
 from pathlib import Path
@@ -22,7 +20,9 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.output import Output
+from mesh.shell.system.process import lower_priority
 from mesh.shell.system.standard_output import queue_standard_output
 from mesh.web.qr import qr_text
 
@@ -61,12 +61,12 @@ def dashboard(
     read_device_certificates(path)  # Reject any other directory before writing a token into it.
     queue_standard_output(as_json=as_json)
     freeze_loaded_objects()
-    os.nice(NICENESS)
+    lower_priority(NICENESS)
     trio.run(_serve, path, address, metrics, Output(as_json))
 
 
 async def _serve(directory: Path, address: Endpoint, metrics: Endpoint | None, output: Output) -> None:
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+    with receive_signals() as signals:
         async with open_monitor(metrics, "dashboard", directory, output) as monitor, trio.open_nursery() as nursery:
             endpoint = await open_endpoint(directory, address, lambda text: output.emit("network", text, text=text))
             feed = ReportFeed(partial(read_night, directory))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 import sys
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -24,6 +23,7 @@ from mesh.demo.play import PANELS, play_demo
 from mesh.demo.processes import DemoFailed
 from mesh.demo.stage import LineStage, PanelStage, Stage
 from mesh.demo.watch import play_script
+from mesh.shell.system.interrupts import STOP_OR_HANG_UP, receive_signals
 from mesh.shell.system.output import Output
 
 
@@ -90,7 +90,7 @@ def _require_one_mode(**modes: bool) -> None:
 
 async def _until_signal(work: Callable[[], Awaitable[None]]) -> None:
     received = None
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+    with receive_signals(STOP_OR_HANG_UP) as signals:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(work)

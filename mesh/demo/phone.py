@@ -5,7 +5,6 @@ Browser storage is per origin, so all zones must share one address. Headless Chr
 
 from __future__ import annotations
 
-import os
 import shutil
 import socket
 import subprocess
@@ -17,6 +16,7 @@ import trio
 
 from mesh.demo.event import LOOPBACK
 from mesh.demo.processes import DemoFailed
+from mesh.shell.system.process import user_id
 
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "microsoft-edge")
 PHONE_S_MAX: Final = 60.0
@@ -51,7 +51,7 @@ async def browse(program: str, address: str, profile: Path, size: tuple[int, int
     """Keep the page open in a headless browser until cancelled. `size` is the window's, in pixels."""
     options = ["--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-sync"]
     options.append("--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup")  # Hidden pages that are slow to load.
-    if os.geteuid() == 0:
+    if user_id() == 0:
         options.append("--no-sandbox")  # Chromium's sandbox does not run as root.
     command = [program, *options, f"--user-data-dir={profile}", f"--window-size={size[0]},{size[1]}", address]
     run = partial(trio.run_process, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)

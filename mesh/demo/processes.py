@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
@@ -144,8 +143,8 @@ class ChildProcess:
                 await self.process.wait()
 
     async def kill(self) -> None:
-        """Send SIGKILL, to simulate a power cut."""
-        self.process.send_signal(signal.SIGKILL)
+        """Kill the process, to simulate a power cut."""
+        self.process.kill()
         await self.process.wait()
 
 

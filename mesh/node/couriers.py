@@ -23,6 +23,7 @@ from mesh.node.keyring import MemberKeyring
 from mesh.replication.frontier import LogState
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Json
+from mesh.shell.system.sockets import describe_errno
 
 _PORTS: Final = range(65_536)
 
@@ -84,6 +85,7 @@ async def serve_couriers(host: IndexHost, address: object, port: int) -> str:
     try:
         listeners = await trio.open_tcp_listeners(port, host=address)
     except OSError as error:
-        raise LocalError(f"cannot serve couriers at {Endpoint(address, port)}: {error.strerror or error}") from error
+        cause = describe_errno(error.errno) if error.errno and error.errno > 0 else error.strerror or error
+        raise LocalError(f"cannot serve couriers at {Endpoint(address, port)}: {cause}") from error
     host.tasks.start_soon(partial(trio.serve_listeners, endpoints.handle_connection, listeners))
     return f"http://{Endpoint(address, listeners[0].socket.getsockname()[1])}/"

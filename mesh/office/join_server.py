@@ -6,7 +6,6 @@ Certificates are issued one at a time through ordinary enrolment. The registry i
 
 from __future__ import annotations
 
-import signal
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -30,6 +29,7 @@ from mesh.shell.identity.authority import Authority
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -224,7 +224,7 @@ async def serve_joins(
 
 
 async def _end_on_signal(scope: trio.CancelScope, *, task_status: trio.TaskStatus[None]) -> None:
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+    with receive_signals() as signals:
         task_status.started()
         async for _ in signals:
             scope.cancel()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Container, Iterator, Mapping
 from configparser import ConfigParser
 from typing import Final
@@ -24,7 +25,7 @@ _HARMFUL_OVERRIDES: Final[Mapping[str, tuple[str, str, str]]] = {
 
 
 def board_links(device: ExaminedDevice) -> list[Diagnosis]:
-    return check_links(Machine(say=lambda line: None))
+    return check_links(Machine(say=lambda line: None)) if sys.platform == "linux" else []
 
 
 def check_links(machine: Machine) -> list[Diagnosis]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pwd
 import shutil
 import socket
 import subprocess
@@ -21,7 +20,10 @@ from mesh.payments.doctor.checks import NOT_READY, READY
 from mesh.payments.service.status_socket import live_status
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import replace_file
-from mesh.shell.system.lock import try_lock
+from mesh.shell.system.lock import try_locking
+
+if sys.platform != "win32":  # `tapmesh doctor` imports this module on every system.
+    import pwd
 
 SERVICE_USER: Final = "tapmesh"
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -233,8 +235,8 @@ class Machine:
         umask = os.umask(0o022)
         try:
             self.write("/run/tapmesh-board/lock", "", private=True)
-            with self.path("/run/tapmesh-board/lock").open("rb") as lock:
-                if not try_lock(lock.fileno()):
+            with try_locking(self.path("/run/tapmesh-board/lock")) as is_ours:
+                if not is_ours:
                     raise BoardError("another 'tapmesh board' command is running. Nothing was changed")
                 yield
         finally:

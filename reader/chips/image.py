@@ -24,6 +24,7 @@ from mesh.payments.entries.wristband_record import (
     WristbandRecord,
     decode_record,
 )
+from mesh.shell.system.files import replace_path
 from reader.chips.hidden_state import FACTORY_STATE, HiddenState
 from reader.chips.iso_dep import FILE_BYTES, NDEF_BYTES, SERIAL_BYTES, SLOTS
 from reader.chips.ntag21x import PAGE_BYTES
@@ -181,6 +182,6 @@ def save_image(path: Path, image: CardImage) -> None:
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         temporary.write_bytes(data)
-        temporary.replace(path)
+        replace_path(temporary, path)
     except OSError as error:
         raise BadImage(f"cannot write the wristband image {path}: {error.strerror}") from error

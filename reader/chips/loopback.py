@@ -23,6 +23,8 @@ from typing import Any, Final, TypeAlias
 import nfc.clf
 import nfc.clf.udp
 
+from mesh.shell.system.sockets import ignore_closed_ports
+
 LOOPBACK: Final = "127.0.0.1"
 POLL_S: Final = 0.05
 """Poll timeout in seconds."""
@@ -64,6 +66,7 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
         fresh = self.socket is None
         super()._create_socket()
         if fresh and self.socket is not None:
+            ignore_closed_ports(self.socket)
             self.socket.bind((LOOPBACK, 0))
 
     def _recv_data(self, timeout: float, *brty_list: str) -> _Frame:
@@ -82,7 +85,7 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
     def _wait_for_emulator(self) -> None:
         """Block until the emulator has responded, has handled every earlier frame, or has closed its port."""
         deadline = time.monotonic() + STALL_S_MAX
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(ConnectionRefusedError):
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(ConnectionError):
             probe.connect(self.addr)  # A connected socket also becomes readable when the port is closed.
             while time.monotonic() < deadline and not self._has_frame():
                 probe.send(f"{PING} 00".encode())
@@ -121,6 +124,7 @@ class LoopbackWristband(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ship
         if not self._bound:
             assert self.socket is not None
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
+            ignore_closed_ports(self.socket)
             self.socket.bind((LOOPBACK, self.addr[1]))
             self._bound = True
         return True

@@ -13,7 +13,6 @@ import logging
 import os
 import re
 import sysconfig
-import termios
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -28,6 +27,7 @@ import nfc.clf.transport
 import serial
 import usb1
 
+from mesh.shell.system.device_files import TerminalError
 from reader.chips.link import BadDevicePath
 from reader.chips.profile import NoReaderDevice
 
@@ -42,7 +42,7 @@ SERIAL_TIMEOUT_S: Final = 0.05
 EXAMPLE_SERIAL_PATH: Final = "tty:USB0:pn532"
 DRIVER_ERRORS: Final = (
     OSError,
-    termios.error,  # From pyserial, once the adapter is unplugged.
+    TerminalError,  # From pyserial, once the adapter is unplugged.
     nfc.clf.pn53x.Chipset.Error,
     nfc.clf.rcs380.StatusError,
     nfc.clf.rcs380.CommunicationError,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import socket
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -184,6 +185,8 @@ class PcscAntenna:
 @contextmanager
 def _claim(reader: str) -> Iterator[None]:
     """Reserve a reader with an abstract socket. pcscd would let two registers compete for each wristband."""
+    if sys.platform != "linux":
+        raise NoReaderDevice("NFC readers on PC/SC need Linux")
     with socket.socket(socket.AF_UNIX) as claim:
         try:
             claim.bind(f"\0tapmesh-pcsc-{hashlib.sha256(reader.encode(errors='replace')).hexdigest()}")

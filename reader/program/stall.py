@@ -12,12 +12,11 @@ Creation is atomic: the stall is built in a staging directory and then renamed i
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -50,7 +49,7 @@ from mesh.shell.system.files import (
     require_creatable,
     write_new_file,
 )
-from mesh.shell.system.lock import StoreInUse, lock_directory, try_lock
+from mesh.shell.system.lock import StoreInUse, lock_directory, try_locking
 from reader.register.state import read_register_state
 
 OFFICE: Final = "office"
@@ -123,16 +122,16 @@ async def make_stall(
 def _staging_directory(directory: Path) -> Iterator[Path]:
     """Yield a locked, empty sibling of `directory`, first clearing any leftovers from a crash."""
     staging = directory.with_name(f".{directory.name}.partial")
-    try:
-        staging.mkdir(mode=0o700, exist_ok=True)
-        descriptor = os.open(staging, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    except OSError as error:
-        raise StallNotCreated(f"cannot create {directory}: {error.strerror}. Nothing was changed") from error
-    try:
-        if not try_lock(descriptor):
+    with ExitStack() as stack:
+        try:
+            staging.mkdir(mode=0o700, exist_ok=True)
+            is_ours = stack.enter_context(try_locking(staging))
+        except OSError as error:
+            raise StallNotCreated(f"cannot create {directory}: {error.strerror}. Nothing was changed") from error
+        if not is_ours:
             raise StallInUse(f"another program is creating {directory}; nothing was changed")
         try:
-            for leftover in staging.iterdir():
+            for leftover in filter(Path.is_dir, staging.iterdir()):
                 shutil.rmtree(leftover)
             yield staging
         except StorageError as error:
@@ -141,8 +140,6 @@ def _staging_directory(directory: Path) -> Iterator[Path]:
             ) from error
         finally:
             shutil.rmtree(staging, ignore_errors=True)
-    finally:
-        os.close(descriptor)
 
 
 def require_closed(directory: Path) -> None:

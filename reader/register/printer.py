@@ -3,17 +3,9 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import math
-import os
-import socket
-import struct
-import sys
-import termios
-import tty
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
-from pathlib import Path
 from typing import Final, TypeAlias
 
 import trio
@@ -21,6 +13,15 @@ import trio
 from mesh.errors import LocalError
 from mesh.limits import DIAL_S_MAX
 from mesh.messages import Message, _
+from mesh.shell.system.device_files import (
+    DeviceStream,
+    TerminalError,
+    count_unsent,
+    discard_unsent,
+    open_device_file,
+    set_raw_mode,
+)
+from mesh.shell.system.sockets import reset_on_close
 from reader.register.printer_status import NO_PAPER, PrinterStatus, StatusRequest, describe_fault, find_response
 
 PRINT_S_MAX: Final = 10.0
@@ -37,7 +38,7 @@ _QUIET_S: Final = 0.2
 _PRINTING_S: Final = 1.0
 """Time that a thermal printer needs for a receipt. Its status is read again after this delay."""
 
-_Stream: TypeAlias = trio.SocketStream | trio.lowlevel.FdStream
+_Stream: TypeAlias = trio.SocketStream | DeviceStream
 
 
 class Printer:
@@ -73,7 +74,7 @@ class Printer:
                     if status and (fault := describe_fault(await _status_after_job(stream, status))):
                         return INTERRUPTED.format(fault=fault)
                     return None
-        except (trio.TooSlowError, trio.BrokenResourceError, OSError, ValueError, termios.error) as error:
+        except (trio.TooSlowError, trio.BrokenResourceError, OSError, ValueError, TerminalError) as error:
             return self._describe_error(error)
 
     def _describe_error(self, error: Exception) -> Message:
@@ -93,9 +94,7 @@ class Printer:
     async def _connected(self) -> AsyncIterator[_Stream]:
         stream = await self._open()
         try:
-            if os.isatty(_fileno(stream)):
-                # Raw mode stops the kernel from translating newline bytes.
-                tty.setraw(_fileno(stream), termios.TCSANOW)
+            set_raw_mode(_fileno(stream))
             yield stream
         except BaseException:
             _discard_output(stream)
@@ -108,7 +107,7 @@ class Printer:
             with trio.move_on_after(DIAL_S_MAX):
                 return await trio.open_tcp_stream(self._address[0], int(self._address[1]))
             raise TimeoutError("the printer did not accept the connection")
-        return trio.lowlevel.FdStream(await trio.to_thread.run_sync(_open_device, self._device))
+        return await open_device_file(self._device)
 
     async def _status_before_job(self, stream: _Stream) -> PrinterStatus:
         """Read the status. If the printer has answered before, silence means that it is stuck."""
@@ -152,13 +151,6 @@ async def _ignore_input(stream: _Stream, duration_s: float) -> None:
             await _receive(stream)
 
 
-def _open_device(path: str) -> int:
-    """Open a device file. This can block while a USB printer wakes up, so call it in a thread."""
-    if not Path(path).is_char_device():
-        raise FileNotFoundError(f"{path} is not a character device")  # Never overwrite a regular file.
-    return os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_NOCTTY)
-
-
 async def _drain(stream: _Stream) -> None:
     """Wait until the output queue is empty.
 
@@ -170,9 +162,9 @@ async def _drain(stream: _Stream) -> None:
             with trio.move_on_after(_QUIET_S):
                 await _receive(stream)
         except trio.BrokenResourceError:
-            if _unsent_bytes(stream):
+            if count_unsent(_fileno(stream)):
                 raise
-        if not _unsent_bytes(stream):
+        if not count_unsent(_fileno(stream)):
             return
 
 
@@ -191,20 +183,13 @@ async def _receive(stream: _Stream) -> bytes:
     return await trio.sleep_forever()
 
 
-def _unsent_bytes(stream: _Stream) -> int:
-    """Return the size of the kernel's output queue, or 0 if it is unknown."""
-    with suppress(OSError):
-        return int.from_bytes(fcntl.ioctl(_fileno(stream), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-    return 0
-
-
 def _discard_output(stream: _Stream) -> None:
     """Drop queued output, so that it is never printed and closing does not block."""
-    with suppress(OSError, termios.error):
+    with suppress(OSError, TerminalError):
         if isinstance(stream, trio.SocketStream):
-            stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        elif os.isatty(stream.fileno()):
-            termios.tcflush(stream.fileno(), termios.TCOFLUSH)
+            reset_on_close(stream.socket)
+        else:
+            discard_unsent(stream.fileno())
 
 
 def _fileno(stream: _Stream) -> int:

@@ -6,7 +6,6 @@ delays the exit, so that staff can read the reason, until the disk accepts write
 
 from __future__ import annotations
 
-import os
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,6 +18,7 @@ import trio
 from mesh.commands.output import most_severe_error
 from mesh.errors import StorageError
 from mesh.messages import _, sentences
+from mesh.shell.system.files import sync_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.display.translation import ENGLISH, Translator
@@ -92,7 +92,7 @@ def is_writable(directory: Path) -> bool:
         with tempfile.TemporaryFile(dir=directory) as file:
             file.write(bytes(PROBE_BYTES))
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
     except OSError:
         return False
     return True

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import resource
 from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
@@ -23,6 +22,7 @@ from mesh.shell.identity.keys import Identity
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.tls import HandshakeRefused, handshake, server_context
+from mesh.shell.system.process import raise_descriptor_limit
 from mesh.web.connection_limit import ConnectionLimit, Slot
 from mesh.web.http import Request, Response, serve_connection
 
@@ -81,7 +81,7 @@ async def serve(
     admission = RequestAdmission()
     connected: defaultdict[int, deque[trio.CancelScope]] = defaultdict(deque)
     limits = defaultdict[int, ConnectionLimit](lambda: ConnectionLimit(SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX))
-    handshakes = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
+    handshakes = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, raise_descriptor_limit(_DESCRIPTORS_WANTED) // 3))
 
     def disconnect(serials: frozenset[int]) -> None:
         for scope in [scope for serial in serials for scope in connected[serial]]:
@@ -124,14 +124,6 @@ async def serve(
         nursery.start_soon(service.verify_signatures)
         task_status.started(count_connected)
         await trio.serve_listeners(handle_connection, listeners, handler_nursery=nursery)
-
-
-def _raise_descriptor_limit() -> int:
-    """Raise the soft limit on open files, usually 1,024, as far as needed and allowed. Return the new limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    soft = max(soft, min(hard, _DESCRIPTORS_WANTED))
-    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-    return soft
 
 
 async def _serve_requests(

@@ -14,7 +14,6 @@ header distinguish the cases:
 
 from __future__ import annotations
 
-import os
 import secrets
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -27,7 +26,7 @@ import apsw
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.storage.database import BACKUP_EPOCH, open_read_only
 from mesh.errors import LocalError, StorageError
-from mesh.shell.system.files import AlreadyExists, require_absent, sync_directory
+from mesh.shell.system.files import AlreadyExists, replace_path, require_absent, sync_directory, sync_file
 
 _HEADER_BYTES: Final = 100
 _READ_VERSION: Final = 19
@@ -115,14 +114,14 @@ def new_backup_file(path: Path) -> Iterator[Path]:
     require_absent(path)
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
     try:
-        os.close(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
+        partial.touch(0o600, exist_ok=False)
         try:
             yield partial
-            with partial.open("rb") as file:
-                os.fsync(file.fileno())
+            with partial.open("r+b") as file:
+                sync_file(file.fileno())
             # Reserve the name with O_EXCL. This excludes a concurrent backup even on a USB stick without hard links.
-            os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
-            partial.replace(path)
+            path.touch(0o600, exist_ok=False)
+            replace_path(partial, path)
         finally:
             # Include SQLite's journal files, which remain if the disk was full.
             for leftover in [file for file in path.parent.iterdir() if file.name.startswith(partial.name)]:

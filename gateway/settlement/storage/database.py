@@ -21,7 +21,7 @@ import apsw
 from gateway.settlement.accounting.rows import LedgerDamaged
 from mesh.errors import LocalError, StorageError
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
-from mesh.shell.system.wal import checkpoint_wal
+from mesh.shell.system.wal import checkpoint_wal, durability_pragmas
 
 DATABASE_FILE: Final = "settlement.db"
 APPLICATION_ID: Final = 0x74617073  # "taps"
@@ -227,7 +227,7 @@ def _prepare(db: apsw.Connection, path: Path, venue_id: bytes, epoch: bytes) -> 
     mode = db.execute("PRAGMA journal_mode=wal").fetchall()
     if mode != [("wal",)]:
         raise StorageError(f"{path}: this file system does not support a write-ahead log ({mode[0][0]})")
-    db.execute("PRAGMA synchronous=FULL")
+    db.execute(durability_pragmas("FULL"))
     db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
     checkpoint_wal(db, path)
     with transaction(db):

@@ -23,6 +23,7 @@ from mesh.errors import PeerError, StorageError
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.shell.system.log_levels import Level
+from mesh.shell.system.wal import durability_pragmas
 
 FISCAL_ACKS_FILE: Final = "fiscal-marks.db"
 _SCHEMA: Final = """
@@ -125,7 +126,7 @@ def _open(path: Path) -> Iterator[apsw.Connection]:
         with closing(apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags)) as db:
             db.set_busy_timeout(BUSY_MS)
             # EXTRA also syncs the directory. A journal that reappeared after a power cut would undo the commit.
-            db.execute("PRAGMA synchronous=EXTRA")
+            db.execute(durability_pragmas("EXTRA"))
             if not select(db, "SELECT count(*) FROM sqlite_schema")[0][0]:
                 with _transaction(db):
                     db.execute(_SCHEMA)

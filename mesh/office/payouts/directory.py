@@ -33,8 +33,9 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, open_authority
-from mesh.shell.identity.restore_detection import birth_time, was_copied
+from mesh.shell.identity.restore_detection import may_be_copy
 from mesh.shell.storage.store import BatchStore, Durability
+from mesh.shell.system.file_identity import identify_file
 from mesh.shell.system.files import create_file, write_new_file
 
 
@@ -139,13 +140,15 @@ class DirectoryOffice:
         """Ask for the earlier runs, once for each copy of the office and epoch of the ledger.
 
         The event's only ledger vouches for a restored office if it is the original. Repeating an export pays no more.
+        On a file system that cannot tell copies apart, an earlier answer proves nothing.
         """
         key_file, (epoch, is_original) = self.venue / AUTHORITY_DIRECTORY / ROOT_KEY_FILE, self.ledger_origin()
         has_new_ledger = epoch is not None and bool(views.receipts.known_epochs() - {epoch})
         has_witness = is_original and sum(Role.SETTLEMENT in one.roles for one in views.devices.all()) == 1
-        may_lack_runs = has_new_ledger or (was_copied(key_file) and not has_witness)
-        checked = self.venue / f"runs-checked-{birth_time(key_file)}-{(epoch or b'').hex()}"
-        if stated or (may_lack_runs and not run.releases and not checked.exists()):
+        may_lack_runs = has_new_ledger or (may_be_copy(key_file) and not has_witness)
+        identity = identify_file(key_file)
+        checked = self.venue / f"runs-checked-{identity.name}-{(epoch or b'').hex()}"
+        if stated or (may_lack_runs and not run.releases and not (identity.is_unique and checked.exists())):
             check_earlier_runs(views, run, stated)
             if not (run.releases or checked.exists()):  # The runs before a repeated one need not be all.
                 write_new_file(checked, b"")

@@ -36,8 +36,9 @@ def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None
     names = (stated or "").lower().replace(",", " ").split()
     if not names:
         raise PayoutRefused(
-            "this office or the ledger was restored, copied or replaced, and may lack a run that your bank has paid. "
-            "No file was written. Look up all runs so far in your bank files and at your bank, and list their ids ",
+            "this office or the ledger may have been restored, copied or replaced, and may lack a run that your bank "
+            "has paid. No file was written. Look up all runs so far in your bank files and at your bank, and list "
+            "their ids ",
             option(
                 f"with --earlier-runs RUN,RUN or --earlier-runs {NO_RUNS}", f"under Earlier runs, or enter {NO_RUNS}"
             ),

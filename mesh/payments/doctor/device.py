@@ -44,7 +44,9 @@ from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
 from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, require_not_lost
 from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.shell.system.files import open_descriptor, sync_file
 from mesh.shell.system.output import Json
+from mesh.shell.system.process import user_id
 from mesh.version import VERSION
 
 FREE_BYTES_MIN: Final = 256 * 1024 * 1024
@@ -83,7 +85,7 @@ def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
             message = f"{certificate.name} was retired by the office, and must not be used again"
             todo = "keep this directory, and enrol the device in a new one"
             checks.append(Diagnosis("trust", Severity.BAD, message, todo))
-        if mode & 0o022:
+        if mode & 0o022 and user_id() is not None:
             todo = f"chmod 700 {directory}"
             message = f"{directory} is writable by other users (mode {mode:04o})"
             checks.append(Diagnosis("permissions", Severity.BAD, message, todo))
@@ -254,13 +256,13 @@ def _check_space(free: int) -> Diagnosis:
 def measure_fsync(directory: Path) -> list[float]:
     """Return fsync times in milliseconds for a temporary file that grows page by page, like a write-ahead log."""
     path = directory / f".doctor.{secrets.token_hex(8)}.partial"
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    descriptor = open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
     try:
         times_ms = []
         for _ in range(_FSYNC_TRIES):
             os.write(descriptor, secrets.token_bytes(_FSYNC_BYTES))
             began = time.perf_counter()
-            os.fsync(descriptor)
+            sync_file(descriptor)
             times_ms.append((time.perf_counter() - began) * 1000)
         return times_ms
     finally:

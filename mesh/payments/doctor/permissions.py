@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import os
-import pwd
 import shlex
 import stat
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from mesh.core.text import printable
 from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity
-from mesh.payments.service.device_directory import user_name
 from mesh.payments.service.settings import board_file, machine_file
+from mesh.shell.system.process import user_groups, user_id, user_name
 
 _WRITTEN_SUFFIXES: Final = frozenset({".db", ".db-wal", ".db-shm"})
 _NAMES_SHOWN: Final = 5
@@ -23,12 +21,12 @@ _NAMES_SHOWN: Final = 5
 def check_permissions(device: ExaminedDevice) -> list[Diagnosis]:
     """Check for the current user or, when root runs the check, for the directory's owner."""
     directory = device.directory
-    if not directory.is_dir():
+    if (own_id := user_id()) is None or not directory.is_dir():
         return []
-    uid = os.geteuid() or directory.stat().st_uid
+    uid = own_id or directory.stat().st_uid
     if uid == 0:
         return []
-    groups, user, checks = _groups(uid), user_name(uid), []
+    groups, user, checks = user_groups(uid), user_name(uid), []
     if denied := [path for path in _walk(directory) if not _is_usable(path, uid, groups)]:
         names = [str(path.relative_to(directory)) if path != directory else str(path) for path in denied]
         listed = printable(", ".join(names[:_NAMES_SHOWN])) + (", …" if names[_NAMES_SHOWN:] else "")
@@ -46,15 +44,6 @@ def _walk(directory: Path) -> Iterator[Path]:
     for parent, directories, files in os.walk(directory):
         directories[:] = sorted(set(directories) - {"lost+found"})
         yield from (Path(parent, name) for name in (*directories, *sorted(files)))
-
-
-def _groups(uid: int) -> set[int]:
-    if uid == os.geteuid():
-        return {os.getegid(), *os.getgroups()}
-    with suppress(KeyError):
-        account = pwd.getpwuid(uid)
-        return set(os.getgrouplist(account.pw_name, account.pw_gid))
-    return set()
 
 
 def _is_usable(path: Path, uid: int, groups: set[int]) -> bool:

@@ -15,6 +15,7 @@ from mesh.payments.doctor.checks import Diagnosis, Severity
 from mesh.payments.service.preflight import Port
 from mesh.shell.net.listeners import is_missing_address
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.sockets import allow_rebinding
 
 _NAME: Final = "ports"
 
@@ -60,7 +61,7 @@ def _try_binding(address: Endpoint) -> None:
                 raise
             continue  # The name also has an address of a family that this machine lacks.
         with probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            allow_rebinding(probe)
             if family == socket.AF_INET6:
                 probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             probe.bind(socket_address)

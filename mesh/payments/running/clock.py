@@ -7,9 +7,8 @@ response is a line with `ok`, or with the reason for a refusal.
 
 from __future__ import annotations
 
-import ctypes
 import os
-import time
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -31,8 +30,6 @@ _RTC_ERROR_S_MAX: Final = 60
 _RESPONSE_S_MAX: Final = 60.0
 """The service starts Python, perhaps on a slow board that is still booting."""
 _OK: Final = "ok"
-_TIME_ERROR: Final = 5
-_TIMEX_BYTES_MAX: Final = 512
 
 
 class ClockNotSet(LocalError):
@@ -73,8 +70,13 @@ def _has_running_rtc(runtime: Runtime) -> bool:
 def read_time_zone(runtime: Runtime) -> str | None:
     """Return the name of the system's time zone, such as Europe/Berlin, or None if it is unknown."""
     try:
-        name = str((runtime.root / "etc/localtime").readlink()).rpartition("zoneinfo/")[2]
-    except OSError:
+        if sys.platform == "win32":
+            from babel.localtime import get_localzone  # noqa: PLC0415 - it reads the registry when imported
+
+            name = str(get_localzone())
+        else:
+            name = str((runtime.root / "etc/localtime").readlink()).rpartition("zoneinfo/")[2]
+    except (OSError, LookupError):
         return None
     return name if is_time_zone_name(name) else None
 
@@ -106,13 +108,3 @@ def answer_request(request: bytes, runtime: Runtime, is_synchronised: bool, set_
     except OSError as error:
         return f"the kernel refused ({error.strerror})"
     return _OK
-
-
-def is_kernel_synchronised() -> bool:
-    """Return True if any NTP client, such as chrony, controls the clock. `ProtectClock=yes` forbids this query."""
-    state: int = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(_TIMEX_BYTES_MAX))
-    return 0 <= state < _TIME_ERROR
-
-
-def set_system_clock(unix_ms: int) -> None:
-    time.clock_settime_ns(time.CLOCK_REALTIME, unix_ms * 1_000_000)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final, NoReturn
@@ -26,6 +25,7 @@ from mesh.payments.running import clock
 from mesh.replication.messages import Clock
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.system.alerts import Alert
+from mesh.shell.system.clock import reload_time_zone
 from mesh.shell.system.runtime import Runtime
 
 POLL_S: Final = 1.0
@@ -82,7 +82,7 @@ class Timekeeper:
         """Run until cancelled. `share` is :meth:`Network.share_clock`, and `note` logs steps and disagreements."""
         while True:
             await self._precedence.yield_to_tap()
-            time.tzset()  # The C library notices a new time zone only when asked to.
+            reload_time_zone()
             async with self._stepping:
                 self._read_own_clock()
                 if (known := self.known).source is not TimeSource.NONE:

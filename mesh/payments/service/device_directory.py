@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
-import pwd
 from pathlib import Path
 
 import click
+
+from mesh.shell.system.process import user_id, user_name
 
 
 class DeviceDirectory(click.Path[Path]):
@@ -25,7 +26,7 @@ class DeviceDirectory(click.Path[Path]):
         except OSError:
             return directory  # The command itself reports a missing directory.
         if not os.access(directory, os.R_OK | os.X_OK):
-            user = user_name(os.geteuid())
+            user = user_name(user_id())
             self.fail(
                 f"{directory} belongs to {owner}, but this command runs as {user}. Run it as {owner}, or change the "
                 f"owner: 'sudo chown -R {user} {directory}'. Nothing was changed",
@@ -33,10 +34,3 @@ class DeviceDirectory(click.Path[Path]):
                 ctx,
             )
         return directory
-
-
-def user_name(uid: int) -> str:
-    try:
-        return pwd.getpwuid(uid).pw_name
-    except KeyError:
-        return str(uid)

@@ -18,7 +18,6 @@ groups; `tapmesh` (:mod:`mesh.cli`) turns them into messages and an exit code.
 
 from __future__ import annotations
 
-import signal
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing
@@ -56,6 +55,7 @@ from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.output import Json, Output
 from mesh.shell.system.services import load_service
@@ -411,7 +411,7 @@ async def _handle_input_and_signals(
     typed: trio.MemorySendChannel[str], options: ProgramOptions, program: trio.CancelScope
 ) -> None:
     """Forward input until a signal arrives. Cancel the program on a second signal, or after the grace period."""
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+    with receive_signals() as signals:
         async with typed, trio.open_nursery() as nursery:
             nursery.start_soon(_forward_input, typed, options, nursery.cancel_scope)
             await anext(signals)

@@ -8,7 +8,6 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Container, Mapping
@@ -22,6 +21,7 @@ import trio
 from mesh.core.codec import decode_array, encode
 from mesh.errors import LocalError, PeerError, TapmeshError
 from mesh.shell.system.files import read_file, write_new_file
+from mesh.shell.system.process import give_to_owner_of
 
 if TYPE_CHECKING:
     from mesh.payments.running.device import Device
@@ -43,10 +43,7 @@ def submit(directory: Path, suffix: str, data: bytes) -> int:
     path = spool / f"{secrets.token_hex(8)}{suffix}"
     temporary = path.with_suffix(".partial")
     write_new_file(temporary, data, private=True)
-    if os.geteuid() == 0:  # The program probably runs as the directory's owner.
-        owner = directory.stat()
-        for created in (spool, temporary):
-            os.chown(created, owner.st_uid, owner.st_gid)
+    give_to_owner_of(directory, spool, temporary)  # The program probably runs as that user.
     temporary.rename(path)
     try:
         return _wait_for_response(path.with_suffix(".answer"))

@@ -1,18 +1,17 @@
-"""Server and client for the Unix socket through which `tapmesh status` queries a running program.
+"""Server and client for the socket through which `tapmesh status` queries a running program.
 
-The socket is in the device directory and has mode 0600. A request is the line `status`, and the response is one line of
-JSON (docs/spec/status.md). Clients cannot stall the program: their number and request size are limited, slow readers
-are disconnected, and responses are briefly cached.
+Only the owner of the device directory is served. A request is the line `status`, after the socket's token if it has
+one, and the response is one line of JSON (docs/spec/status.md). Clients cannot stall the program: their number and
+request size are limited, slow readers are disconnected, and responses are briefly cached.
 """
 
 from __future__ import annotations
 
 import json
-import os
+import secrets
 import socket
-import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -23,12 +22,10 @@ from mesh import limits
 from mesh.errors import LocalError
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.system.output import Json
+from mesh.shell.system.private_socket import connect_privately, listen_privately
 
 SOCKET_FILE: Final = "status.sock"
 _REQUEST: Final = b"status\n"
-_MODE: Final = 0o600
-_ADDRESS_BYTES_MAX: Final = 107
-"""The length of `sun_path` without its terminating NUL (unix(7))."""
 _READ_BYTES: Final = 64 * 1024
 _HUNG_UP: Final = "it exited, or has too many status clients"
 
@@ -57,68 +54,28 @@ async def serve_status(directory: Path, report: StatusSource) -> AsyncIterator[N
 
     The caller must hold the directory lock, because an existing socket is assumed to be stale and is removed.
     """
-    listener = _listen(directory)
-    try:
+    path = directory / SOCKET_FILE
+    with ExitStack() as stack:
+        try:
+            sock, token = stack.enter_context(listen_privately(path, limits.STATUS_CLIENTS_MAX))
+        except OSError as error:
+            raise StatusSocketError(
+                f"'tapmesh status' is unavailable: cannot create {path}: {error.strerror}. Everything else works, and "
+                "no money is affected"
+            ) from error
+        listener = stack.enter_context(trio.socket.from_stdlib_socket(sock))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_accept, listener, _Responder(report))
+            nursery.start_soon(_accept, listener, _Responder(report, token + _REQUEST))
             yield
             nursery.cancel_scope.cancel()
-    finally:
-        listener.close()
-        with suppress(OSError):
-            (directory / SOCKET_FILE).unlink()
-
-
-def _listen(directory: Path) -> trio.socket.SocketType:
-    path = directory / SOCKET_FILE
-    try:
-        _remove_stale_socket(path)
-        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
-        try:
-            # Set the mode before binding, so that other users never have access, whatever the umask.
-            os.fchmod(sock.fileno(), _MODE)
-            with _address(path) as address:
-                sock.bind(address)
-            sock.listen(limits.STATUS_CLIENTS_MAX)
-            return trio.socket.from_stdlib_socket(sock)
-        except BaseException:
-            sock.close()
-            raise
-    except OSError as error:
-        raise StatusSocketError(
-            f"'tapmesh status' is unavailable: cannot create {path}: {error.strerror}. Everything else works, and no "
-            "money is affected"
-        ) from error
-
-
-def _remove_stale_socket(path: Path) -> None:
-    try:
-        mode = path.lstat().st_mode
-    except FileNotFoundError:
-        return
-    if not stat.S_ISSOCK(mode):
-        raise FileExistsError(None, "the path exists and is not a socket")
-    path.unlink()
-
-
-@contextmanager
-def _address(path: Path) -> Iterator[str]:
-    """Yield `path`, or an equivalent under /proc if it is too long for a socket address."""
-    if len(os.fsencode(path)) <= _ADDRESS_BYTES_MAX:
-        yield str(path)
-        return
-    directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield f"/proc/self/fd/{directory}/{path.name}"
-    finally:
-        os.close(directory)
 
 
 class _Responder:
     """The response cache and client count, shared by all connections."""
 
-    def __init__(self, report: StatusSource) -> None:
+    def __init__(self, report: StatusSource, request: bytes) -> None:
         self._report = report
+        self.request = request
         self._lock = trio.Lock()
         self._line = b""
         self._expires_at = -1.0
@@ -153,7 +110,7 @@ async def _serve(stream: trio.SocketStream, responder: _Responder) -> None:
     try:
         with ConnectionGuard():
             async with stream:
-                while await _receive_request(stream):
+                while await _receive_request(stream, responder.request):
                     line = await responder.line()
                     with trio.move_on_after(limits.STATUS_SEND_S_MAX) as timeout:
                         await stream.send_all(line)
@@ -163,7 +120,7 @@ async def _serve(stream: trio.SocketStream, responder: _Responder) -> None:
         responder.clients -= 1
 
 
-async def _receive_request(stream: trio.SocketStream) -> bool:
+async def _receive_request(stream: trio.SocketStream, expected: bytes) -> bool:
     """Read a line and return True if it is a valid request; False on EOF, timeout or any other input."""
     request = b""
     with trio.move_on_after(limits.STATUS_IDLE_S_MAX):
@@ -172,7 +129,7 @@ async def _receive_request(stream: trio.SocketStream) -> bool:
             request += more
             if not more or len(request) > limits.STATUS_REQUEST_BYTES_MAX:
                 return False
-    return request == _REQUEST
+    return secrets.compare_digest(request, expected)
 
 
 # -- Client --------------------------------------------------------------------------------------------------------
@@ -181,12 +138,13 @@ async def _receive_request(stream: trio.SocketStream) -> bool:
 @dataclass(slots=True)
 class StatusClient:
     _socket: socket.socket
+    _token: bytes
     _directory: Path
 
     def request(self) -> dict[str, Any]:
         """Return the current status, or raise :class:`NoStatusResponse`."""
         try:
-            self._socket.sendall(_REQUEST)
+            self._socket.sendall(self._token + _REQUEST)
             line = self._read_line()
         except TimeoutError as error:
             raise self._error("the request timed out") from error
@@ -224,11 +182,9 @@ class StatusClient:
 def connect_status(directory: Path, timeout_s: float) -> Iterator[StatusClient]:
     """Connect to the device's running program, or raise :class:`NotRunning` or :class:`NoStatusResponse`."""
     path = directory / SOCKET_FILE
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC) as sock:
-        sock.settimeout(timeout_s)
+    with ExitStack() as stack:
         try:
-            with _address(path) as address:
-                sock.connect(address)
+            sock, token = stack.enter_context(connect_privately(path, timeout_s))
         except (FileNotFoundError, ConnectionRefusedError) as error:
             raise NotRunning(f"no process is using the device in {directory}") from error
         except PermissionError as error:
@@ -238,7 +194,7 @@ def connect_status(directory: Path, timeout_s: float) -> Iterator[StatusClient]:
             ) from error
         except OSError as error:
             raise NoStatusResponse(f"{path} cannot be queried: {error.strerror}; nothing was changed") from error
-        yield StatusClient(sock, directory)
+        yield StatusClient(sock, token, directory)
 
 
 def live_status(directory: Path, timeout_s: float = 5.0) -> dict[str, Any] | None:

@@ -24,6 +24,7 @@ from mesh.core.kinds import Kind
 from mesh.errors import PeerError
 from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.till import decode_till
+from mesh.shell.system.files import open_descriptor
 
 HIGH_WATER_FILE: Final = "high-water-mark"
 LOST_HEADS_MAX: Final = 16
@@ -81,7 +82,7 @@ class HighWaterFile:
                 return
             data = self._encode(self.mark)
             with suppress(OSError):
-                descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+                descriptor = open_descriptor(self._path, os.O_WRONLY | os.O_CREAT)
                 try:
                     os.write(descriptor, len(data).to_bytes(_LENGTH_BYTES, "big") + data)
                 finally:

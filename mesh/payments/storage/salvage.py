@@ -25,6 +25,7 @@ from mesh.errors import PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.shell.storage.store import StoredBatch
 from mesh.shell.storage.store_file import APPLICATION_ID, BUSY_TIMEOUT_MS, SCHEMA_VERSION, passive_parameters
+from mesh.shell.system.wal import UNLOCKED_VFS
 
 LEDGER_FILE: Final = "settlement.db"
 _LEDGER_APPLICATION_ID: Final = 0x74617073
@@ -104,7 +105,7 @@ class SourceFile:
         if not self.path.stat().st_size:  # SQLite would delete its WAL.
             raise PeerError("it is empty")
         parameters = self._parameters = passive_parameters(self.path)
-        uri = f"file:{quote(bytes(self.path))}?mode=ro{parameters or '&vfs=unix-none'}"
+        uri = f"file:{quote(bytes(self.path))}?mode=ro{parameters or '&vfs=' + UNLOCKED_VFS}"
         db = self._db = apsw.Connection(uri, flags=apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READONLY)
         db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
         db.config(apsw.SQLITE_DBCONFIG_ENABLE_VIEW, 0)  # A view could yield rows forever.

@@ -22,7 +22,6 @@ A registry restored from an old backup catches up from the mesh (mesh.office.reg
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -46,7 +45,7 @@ from mesh.remedies import ConfirmMove, Publish, Refusal, Retire
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file
-from mesh.shell.system.lock import try_lock
+from mesh.shell.system.lock import try_locking
 
 AUTHORITY_DIRECTORY: Final = "authority"
 MANAGER_DIRECTORY: Final = "manager"
@@ -185,13 +184,10 @@ class Authority:
     @contextmanager
     def _lock(self) -> Iterator[None]:
         """Lock the registry, so that two concurrent commands cannot both find a name free."""
-        descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            if not try_lock(descriptor):
+        with try_locking(self.directory) as is_ours:
+            if not is_ours:
                 raise AuthorityBusy(f"another program is using {self.directory}: try again when it has finished")
             yield
-        finally:
-            os.close(descriptor)
 
 
 def find_device(authority: Authority, query: str) -> list[DeviceCertificate]:

@@ -34,7 +34,7 @@ from mesh.limits import KEY_FILE_BYTES_MAX, TOKEN_URI_CHARS_MAX
 from mesh.ports import Signer
 from mesh.shell.identity.pkcs11_uri import TokenUri, parse_token_uri
 from mesh.shell.identity.signers import LogSigner
-from mesh.shell.system.files import CannotRead, read_file, read_private_file, write_new_file
+from mesh.shell.system.files import CannotRead, read_file, read_private_file, require_private_modes, write_new_file
 from mesh.shell.system.pem import PEM_BYTES_MAX, plain_pem
 
 LINK_KEY_FILE: Final = "link.key"
@@ -188,6 +188,7 @@ def load_identity(directory: Path) -> Identity:
             f"there is no enrolled device in {directory}, so it cannot sign or sync. {Advice.NOT_ENROLLED.text()}"
         )
     root, certificate = read_device_certificates(directory)
+    require_private_modes((directory / name for name in (LOG_KEY_FILE, LOG_TOKEN_FILE, LINK_KEY_FILE)), "a private key")
     signer = load_log_signer(directory)
     link_key = load_private_key(directory / LINK_KEY_FILE).public_key().public_bytes_raw()
     if (link_key, signer.public_key) != (certificate.link_key, certificate.log_key):

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import socket
 
 import trio
+
+from mesh.shell.system.sockets import describe_errno
 
 
 def root_cause(error: BaseException) -> BaseException:
@@ -26,6 +27,6 @@ def describe_dial_error(error: Exception) -> str:
         case socket.gaierror():
             return "the host name cannot be resolved"
         case OSError(errno=int(number)):
-            return os.strerror(number).lower()
+            return describe_errno(number).lower()
         case cause:
             return str(cause)

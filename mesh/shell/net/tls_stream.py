@@ -7,11 +7,12 @@ read never has to write, and a write never has to read.
 
 from __future__ import annotations
 
-import os
 import ssl
 from typing import Final
 
 import trio
+
+from mesh.shell.system.sockets import receive_ready
 
 _RECORD_BYTES_MAX: Final = 16 * 1024
 _RECEIVE_BYTES_MIN: Final = 8 * 1024
@@ -101,7 +102,7 @@ class TlsStream(trio.abc.Stream):
         if socket.fileno() == -1:
             raise trio.ClosedResourceError("another task closed the stream")
         try:
-            data = os.read(socket.fileno(), self._receive_bytes)
+            data = await receive_ready(socket, self._receive_bytes)
         except BlockingIOError:
             return
         except OSError as error:

@@ -17,7 +17,7 @@ import apsw
 
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.tap_delays import timed_commit
-from mesh.shell.system.wal import checkpoint_wal, has_damaged_header, try_checkpoint_wal
+from mesh.shell.system.wal import checkpoint_wal, durability_pragmas, has_damaged_header, try_checkpoint_wal
 
 BUSY_TIMEOUT_MS: Final = 5_000
 APPLICATION_ID: Final = 0x7461706D  # "tapm"
@@ -151,7 +151,7 @@ class StoreFile:
         mode = self.db.execute("PRAGMA journal_mode=wal").fetchall()
         if mode != [("wal",)]:
             raise StorageError(f"{self.path}: this file system does not support a write-ahead log ({mode[0][0]})")
-        self.db.execute(f"PRAGMA synchronous={synchronous}")
+        self.db.execute(durability_pragmas(synchronous))
         self.db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
         # A failed commit may have left unsynced pages. Make them durable before anything relies on them.
         if self._is_rebuildable:
@@ -185,10 +185,10 @@ class StoreFile:
         One synchronous commit flushes the whole WAL through SQLite's VFS. Unlike a checkpoint, it writes nothing twice.
         """
         try:
-            self.db.execute("PRAGMA synchronous=FULL")
+            self.db.execute(durability_pragmas("FULL"))
             with self.transaction():
                 self.db.execute(f"PRAGMA user_version={self._layout.version}")
-            self.db.execute("PRAGMA synchronous=NORMAL")
+            self.db.execute(durability_pragmas("NORMAL"))
         except apsw.Error as error:
             raise StorageError(f"{self.path}: disk write failed ({error}); check the disk") from error
 

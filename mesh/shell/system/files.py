@@ -3,6 +3,8 @@
 * A file gets its name only after its contents are durable (fsync of the file, then of its directory).
 * Creating a file never overwrites another, even in a race between processes (`link` is atomic).
 * A private file is created with mode 0600, and is rejected on reading if other users have access.
+
+Windows cannot sync a directory, and has no modes: a file there is as private as its directory's access list.
 """
 
 from __future__ import annotations
@@ -11,15 +13,23 @@ import errno
 import os
 import secrets
 import stat
-from collections.abc import Iterator
+import sys
+import time
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
 from mesh.core.text import decode_text
 from mesh.errors import LocalError, StorageError
+from mesh.shell.system.process import belongs_to_another_user, user_id
 
-_NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS})
+if sys.platform == "darwin":
+    import fcntl
+
+_UNSUPPORTED: Final = frozenset({errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS, errno.ENOTTY, errno.EINVAL})
+_NO_HARD_LINKS: Final = _UNSUPPORTED | {errno.EPERM}
+_REPLACE_PAUSES_S: Final = (0.01, 0.03, 0.1, 0.3, 1.0) if sys.platform == "win32" else ()
 
 _SECRET_BYTES_MAX: Final = 16 * 1024
 """Large enough for a JSON Web Token with many claims."""
@@ -48,12 +58,12 @@ def create_file(path: Path, *, private: bool = False) -> Iterator[BinaryIO]:
     """Like :func:`write_new_file`, for data that the block streams. If the block raises, no file is left."""
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
     with explain_write_errors(path):
-        descriptor = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600 if private else 0o644)
+        descriptor = open_descriptor(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600 if private else 0o644)
         try:
             with os.fdopen(descriptor, "w+b") as file:
                 yield file
                 file.flush()
-                os.fsync(file.fileno())
+                sync_file(file.fileno())
             _link_into_place(partial, path)
         finally:
             partial.unlink(missing_ok=True)
@@ -81,8 +91,8 @@ def _link_into_place(partial: Path, path: Path) -> None:
         if error.errno not in _NO_HARD_LINKS:
             raise
         # FAT, common on USB sticks, has no hard links. Reserve the name, then replace the placeholder.
-        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
-        partial.replace(path)
+        path.touch(0o600, exist_ok=False)
+        replace_path(partial, path)
 
 
 def replace_file(
@@ -97,9 +107,10 @@ def replace_file(
             file.flush()
             if backdate_s:
                 with suppress(OSError):
-                    os.utime(file.fileno(), (os.fstat(file.fileno()).st_mtime - backdate_s,) * 2)
-            os.fsync(file.fileno())
-        partial.replace(path)
+                    target = file.fileno() if os.utime in os.supports_fd else partial
+                    os.utime(target, (os.fstat(file.fileno()).st_mtime - backdate_s,) * 2)
+            sync_file(file.fileno())
+        replace_path(partial, path)
     finally:
         with suppress(OSError):
             partial.unlink()
@@ -111,7 +122,17 @@ def replace_advisory_file(path: Path, data: bytes) -> None:
     partial = path.with_name(f".{path.name}.partial")
     with suppress(OSError):
         partial.write_bytes(data)
-        partial.replace(path)
+        replace_path(partial, path)
+
+
+def replace_path(source: Path, target: Path) -> None:
+    """Rename a file over another. Windows refuses while a reader or a virus scanner has either open, so retry there."""
+    for pause_s in _REPLACE_PAUSES_S:
+        with suppress(PermissionError):
+            source.replace(target)
+            return
+        time.sleep(pause_s)
+    source.replace(target)
 
 
 def make_new_directory(path: Path, *, private: bool = True) -> None:
@@ -136,10 +157,14 @@ def require_creatable(path: Path) -> None:
     if not path.parent.is_dir():
         cause = errno.ENOTDIR if path.parent.exists() else errno.ENOENT
     elif not os.access(path.parent, os.W_OK | os.X_OK):
-        cause = errno.EROFS if os.statvfs(path.parent).f_flag & os.ST_RDONLY else errno.EACCES
+        cause = errno.EROFS if _is_read_only(path.parent) else errno.EACCES
     else:
         return
     raise LocalError(f"cannot create {path}: {os.strerror(cause)}. Nothing was changed")
+
+
+def _is_read_only(file: Path | int) -> bool:
+    return sys.platform != "win32" and bool(os.statvfs(file).f_flag & os.ST_RDONLY)
 
 
 def rename_into_place(partial: Path, directory: Path) -> None:
@@ -152,11 +177,31 @@ def rename_into_place(partial: Path, directory: Path) -> None:
         raise LocalError(f"{directory} cannot be created: {error.strerror}; nothing was changed") from error
 
 
+def open_descriptor(path: Path, flags: int, mode: int = 0o600) -> int:
+    """Like `os.open`, but Windows does not translate line feeds."""
+    return os.open(path, flags | getattr(os, "O_BINARY", 0), mode)
+
+
+def sync_file(descriptor: int) -> None:
+    """Make a file's contents survive a power cut. Windows requires that it is open for writing."""
+    if sys.platform == "darwin":  # Its fsync leaves the data in the drive's cache.
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            if error.errno not in _UNSUPPORTED:
+                raise
+        else:
+            return
+    os.fsync(descriptor)
+
+
 def sync_directory(path: Path) -> None:
     """Make the names in a directory durable."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    if sys.platform == "win32":
+        return
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(descriptor)
+        sync_file(descriptor)
     finally:
         os.close(descriptor)
 
@@ -184,9 +229,9 @@ def read_secret_lines(path: Path, *, meaning: str) -> list[str]:
     """
     with open_file(path, meaning=meaning) as file:
         status, data = os.fstat(file.fileno()), file.read(_SECRET_BYTES_MAX + 1)
-        is_read_only = os.fstatvfs(file.fileno()).f_flag & os.ST_RDONLY
-    is_provided = status.st_uid != os.geteuid() or path.is_symlink()
-    if not is_read_only and status.st_mode & (stat.S_IWOTH if is_provided else stat.S_IWOTH | stat.S_IROTH):
+        has_own_mode = user_id() is not None and not _is_read_only(file.fileno())
+    is_provided = belongs_to_another_user(status) or path.is_symlink()
+    if has_own_mode and status.st_mode & (stat.S_IWOTH if is_provided else stat.S_IWOTH | stat.S_IROTH):
         mode = stat.S_IMODE(status.st_mode)
         raise KeyFileExposed(f"{path} ({meaning}) has mode {mode:04o}, which is open to all users: chmod 600 {path}")
     if len(data) > _SECRET_BYTES_MAX:
@@ -212,8 +257,11 @@ def _read(path: Path, bytes_max: int, meaning: str, *, private: bool) -> bytes:
 @contextmanager
 def open_file(path: Path, *, meaning: str, private: bool = False) -> Iterator[BinaryIO]:
     """Open a regular file of any size for reading, or raise :class:`CannotRead`."""
+    flags = os.O_RDONLY
+    if sys.platform != "win32":
+        flags |= os.O_NONBLOCK | (os.O_NOFOLLOW if private else 0)
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | (os.O_NOFOLLOW if private else 0))
+        descriptor = open_descriptor(path, flags)
     except OSError as error:
         raise CannotRead(f"{meaning} cannot be read from {path}: {error.strerror}") from error
     try:
@@ -228,12 +276,27 @@ def open_file(path: Path, *, meaning: str, private: bool = False) -> Iterator[Bi
         os.close(descriptor)
 
 
+def require_private_modes(paths: Iterable[Path], meaning: str) -> None:
+    """Raise one :class:`KeyFileExposed` for all of this user's files among `paths` that others can access."""
+    found = {}
+    for path in paths:
+        with suppress(OSError):  # Reading the file reports every other problem.
+            if stat.S_ISREG((status := path.lstat()).st_mode) and not belongs_to_another_user(status):
+                found[path] = status
+    _require_private_modes(found, meaning)
+
+
 def _require_private(path: Path, status: os.stat_result, meaning: str) -> None:
-    mode = stat.S_IMODE(status.st_mode)
-    if status.st_uid != os.geteuid():
+    if belongs_to_another_user(status):
         raise KeyFileExposed(f"{path} ({meaning}) belongs to another user, who could sign as this device")
-    if mode & 0o077:
+    _require_private_modes({path: status}, meaning)
+
+
+def _require_private_modes(files: dict[Path, os.stat_result], meaning: str) -> None:
+    exposed = {str(path): stat.S_IMODE(status.st_mode) for path, status in files.items() if status.st_mode & 0o077}
+    if exposed and user_id() is not None:
+        modes = " and ".join(f"{path} ({meaning}) has mode {mode:04o}" for path, mode in exposed.items())
         raise KeyFileExposed(
-            f"{path} ({meaning}) has mode {mode:04o}: other users may have read it and could sign as this "
-            f"device. If nobody else can log in here, run: chmod 600 {path}. Otherwise enrol the device again."
+            f"{modes}: other users may have read {'them' if len(exposed) > 1 else 'it'} and could sign as this device. "
+            f"If nobody else can log in here, run: chmod 600 {' '.join(exposed)}. Otherwise enrol the device again."
         )

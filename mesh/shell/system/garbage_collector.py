@@ -71,5 +71,5 @@ class GcPauseTimer:
 
 def share_heap_between_threads() -> None:
     """Make glibc use one arena, so that memory freed by one thread serves the others. Call before starting any."""
-    if (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+    if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
         mallopt(_M_ARENA_MAX, 1)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import select
 import signal
+import sys
 import threading
 import time
 from collections import deque
@@ -18,6 +19,7 @@ from typing import Final
 
 OUTPUT_QUEUE_BYTES_MAX: Final = 4 * 1024 * 1024
 _RETRY_S: Final = 0.25
+_PIPE_BUF: Final[int] = getattr(select, "PIPE_BUF", 4096)
 
 
 class OutputQueue:
@@ -84,8 +86,9 @@ class OutputQueue:
         return lines
 
     def _run(self) -> None:
-        # Otherwise a background job that writes to a terminal in `stty tostop` mode stops the whole process.
-        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
+        if sys.platform != "win32":
+            # Otherwise a background job that writes to a terminal in `stty tostop` mode stops the whole process.
+            signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: not self._is_idle())
@@ -96,17 +99,18 @@ class OutputQueue:
         """Take whole lines up to `PIPE_BUF`, the size that a pipe accepts atomically."""
         batch = self._gap_notice(self._gap) if self._gap else self._pop()
         self._gap = 0
-        while self._queued and len(batch) + len(self._queued[0]) <= select.PIPE_BUF:
+        while self._queued and len(batch) + len(self._queued[0]) <= _PIPE_BUF:
             batch += self._pop()
         return batch
 
     def _write_some(self) -> None:
         try:
-            written = os.write(self._descriptor, self._writing[: select.PIPE_BUF])
+            written = os.write(self._descriptor, self._writing[:_PIPE_BUF])
         except BlockingIOError:  # Another process made the shared descriptor non-blocking.
-            writable = select.poll()
-            writable.register(self._descriptor, select.POLLOUT)
-            writable.poll()
+            if sys.platform != "win32":
+                writable = select.poll()
+                writable.register(self._descriptor, select.POLLOUT)
+                writable.poll()
         except OSError as error:
             with self._changed:
                 self.error = error

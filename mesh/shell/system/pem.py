@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import ssl
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
 from mesh.core.text import decode_text
@@ -33,6 +35,11 @@ def _plain_file(path: Path, meaning: str) -> Iterator[Path]:
     data = read_file(path, bytes_max=PEM_BYTES_MAX, meaning=meaning)
     if data.isascii():
         yield path
+        return
+    if sys.platform == "win32":  # Its pipes have no such path.
+        with TemporaryDirectory() as directory:
+            (copy := Path(directory, path.name)).write_bytes(plain_pem(data))
+            yield copy
         return
     read_end, write_end = os.pipe()
     with os.fdopen(read_end, "rb"):

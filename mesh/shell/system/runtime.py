@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import random
 import shutil
+import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -83,6 +84,8 @@ def _boot_id() -> str:
 
 
 def _since_boot() -> tuple[str, int]:
+    if sys.platform == "win32":
+        return _boot_id(), time.monotonic_ns() // 1_000_000
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     return _boot_id(), time.clock_gettime_ns(clock) // 1_000_000
 

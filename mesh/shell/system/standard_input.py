@@ -1,10 +1,11 @@
-"""Cancellable line reading from standard input, without a thread."""
+"""Cancellable line reading from standard input. On Linux it needs no thread."""
 
 from __future__ import annotations
 
 import os
 import select
 import stat
+import sys
 from collections.abc import AsyncGenerator
 from typing import Final
 
@@ -34,7 +35,7 @@ async def input_lines(descriptor: int = STANDARD_INPUT) -> AsyncGenerator[str, N
 
 def take_fifo_backlog(descriptor: int = STANDARD_INPUT) -> list[str]:
     """Remove and return the lines waiting in a named FIFO. Anonymous pipes, files and terminals are left alone."""
-    if not _is_named_fifo(descriptor):
+    if sys.platform != "linux" or not _is_named_fifo(descriptor):
         return []
     readable = select.poll()
     readable.register(descriptor, select.POLLIN)
@@ -61,6 +62,8 @@ def _is_named_fifo(descriptor: int) -> bool:
 
 async def _read(descriptor: int) -> bytes:
     """Return the next bytes, or b"" at EOF or if the process has no standard input."""
+    if sys.platform != "linux":  # Windows can wait only for sockets, and macOS not for every terminal or file.
+        return await trio.to_thread.run_sync(_read_now, descriptor, abandon_on_cancel=True)
     try:
         await trio.lowlevel.wait_readable(descriptor)
     except PermissionError:
@@ -68,6 +71,10 @@ async def _read(descriptor: int) -> bytes:
         await trio.lowlevel.checkpoint()
     except OSError:
         return b""
+    return _read_now(descriptor)
+
+
+def _read_now(descriptor: int) -> bytes:
     try:
         return os.read(descriptor, _READ_BYTES)
     except OSError:

@@ -1,4 +1,4 @@
-"""The checkpoint of SQLite's write-ahead log (WAL), mainly at startup.
+"""The durability of SQLite's commits, and the checkpoint of its write-ahead log (WAL), mainly at startup.
 
 After a failed commit, the WAL may have pages that are visible but were never synced. A truncating checkpoint makes them
 durable. A concurrent reader blocks the checkpoint; that only causes a warning, because losing data would take both a
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import struct
+import sys
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -16,8 +17,14 @@ from typing import Final
 
 import apsw
 
+UNLOCKED_VFS: Final = "win32-none" if sys.platform == "win32" else "unix-none"
 _TRIES: Final = 2
 """Each attempt waits for the connection's busy timeout."""
+
+
+def durability_pragmas(synchronous: str) -> str:
+    """Return the SQL that sets a `synchronous` level. Only macOS needs `fullfsync`, to flush the drive's cache."""
+    return f"PRAGMA synchronous={synchronous}; PRAGMA fullfsync=ON"
 
 
 def checkpoint_wal(db: apsw.Connection, path: Path) -> None:

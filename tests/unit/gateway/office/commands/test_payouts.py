@@ -257,6 +257,21 @@ def test_original_office_asks_for_earlier_runs_if_another_ledger_acknowledged_th
     assert not answer.exists(), "repeating an old run says nothing about later ones"
 
 
+@pytest.mark.full
+def test_office_that_cannot_tell_a_copy_asks_for_earlier_runs_despite_an_earlier_answer(ended, monkeypatch):
+    monkeypatch.setattr("mesh.shell.system.file_identity._read_birth_ns", lambda path: 0)
+    confirm_moved(ended.venue)
+    ended.import_rows(f"Ann,{IBAN}")
+    ended.run("run", "--sign")
+    key_inode = (ended.venue / "authority/root.key").stat().st_ino
+    for marker in (ended.venue / "authority/here").iterdir():
+        if marker.name != f"0-{key_inode}":
+            marker.unlink()
+    (ended.venue / f"runs-checked-0-{key_inode}-{ended.event.ledger.epoch.hex()}").touch()
+    assert "--earlier-runs" in ended.export(code=2)
+    assert "Submit each file" in ended.export("--earlier-runs=none")
+
+
 def test_allowing_missing_taps_posts_and_pays_a_lost_tills_top_up(desk, monkeypatch):
     event = desk.event
     lost, band = event.venue.device("Lost till", Role.TILL), Wristband(event.venue, 2, mac_key=bytes(16))

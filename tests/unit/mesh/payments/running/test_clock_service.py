@@ -16,7 +16,7 @@ from tests.support.devices.clocks import DAY, ClockMachine, true_ms
     [(b"", "not a number"), (b"noon\n", "not a number"), (b"0\n", "before this software"), (b"9" * 200, "decades")],
 )
 def test_command_refuses_a_bad_request(line, reason, monkeypatch):
-    monkeypatch.setattr(clock, "set_system_clock", pytest.fail)
+    monkeypatch.setattr("mesh.commands.device.set_system_clock", pytest.fail)
     assert reason in CliRunner().invoke(device, ["set-clock"], input=line).output
 
 

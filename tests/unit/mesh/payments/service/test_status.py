@@ -175,6 +175,25 @@ async def test_socket_serves_only_its_owner(tmp_path):
         query(tmp_path)
 
 
+async def test_port_of_other_systems_serves_only_those_who_can_read_its_token(tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.shell.system.private_socket._USES_PORT", True)
+    note = tmp_path / "lock.status"
+    async with status_socket.serve_status(tmp_path, hello):
+        assert stat.S_IMODE(note.stat().st_mode) == 0o600
+        assert await query_in_thread(tmp_path) == await hello()
+        port, token = note.read_bytes().split()
+        for guess in (b"", token[:-1] + b"x"):
+            async with await trio.open_tcp_stream("127.0.0.1", int(port)) as stream:
+                await stream.send_all(guess + b"status\n")
+                assert await stream.receive_some() == b""
+        (tmp_path / "copy").mkdir()
+        (tmp_path / "copy" / note.name).write_bytes(note.read_bytes())
+        with pytest.raises(status_socket.NotRunning):
+            await query_in_thread(tmp_path / "copy")
+    with pytest.raises(status_socket.NotRunning):
+        query(tmp_path)
+
+
 async def test_stale_socket_is_replaced(tmp_path):
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(tmp_path / status_socket.SOCKET_FILE))

@@ -16,6 +16,7 @@ from mesh.shell.identity.authority import create_authority
 from mesh.shell.identity.keys import KeysDoNotMatch, NotEnrolled, create_key_file, load_identity, load_signer
 from mesh.shell.system.files import AlreadyExists, CannotRead, KeyFileExposed, read_file, write_new_file
 from tests.support.devices.enrolment import enrol
+from tests.support.factory import Venue
 
 
 def test_new_key_is_private_and_signs_after_loading(tmp_path):
@@ -35,6 +36,15 @@ def test_key_file_that_others_can_open_is_refused(tmp_path, mode):
     path.chmod(mode)
     with pytest.raises(KeyFileExposed, match="chmod 600"):
         load_signer(path)
+
+
+def test_one_message_names_both_exposed_keys(tmp_path):
+    directory = Venue().device("Bar", Role.READER).write_directory(tmp_path / "bar")
+    keys = [directory / "log.key", directory / "link.key"]
+    for key in keys:
+        key.chmod(0o644)
+    with pytest.raises(KeyFileExposed, match=f"chmod 600 {keys[0]} {keys[1]}\\."):
+        load_identity(directory)
 
 
 def test_key_file_behind_a_symbolic_link_is_refused(tmp_path):
