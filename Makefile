@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment play demo test test-full coverage durations check check-js docs reference bench pictures soak mutants requirements package lock clean
+.PHONY: help environment play demo test test-full test-wine coverage durations check check-js docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -15,6 +15,11 @@ test-full: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
 REPORTS := build/reports
 PYTEST = -m pytest -n $(WORKERS) --dist worksteal --durations=10 --durations-log=$(REPORTS)/$@.jsonl --junitxml=$(REPORTS)/$@.xml
 QUICK_TESTS := --tier=quick --hypothesis-profile=quick
+# Only modules that import one of these can make a system call. Boards, benchmarks and simulators stay on Linux.
+SYSTEM_IMPORTS := ctypes|errno|fcntl|os|pwd|resource|select|signal|socket|subprocess|sys|termios|time|tty
+PORTABLE = $$(grep -rlE --include='*.py' '^ *(import|from) ($(SYSTEM_IMPORTS))\b|trio\.(lowlevel|run_process|socket)' mesh reader gateway \
+	| grep -vE '^(gateway/selftest|mesh/bench|mesh/testing|reader/board)/')
+MYPY_FOR = $(BIN)/mypy --platform $(1) --cache-dir .mypy_cache/$(1) --follow-imports silent --no-warn-unreachable $(PORTABLE)
 COMPILE := .venv-lock/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
 	--no-emit-index-url --no-emit-find-links --strip-extras --no-header --upgrade
 
@@ -37,6 +42,10 @@ test: environment ## Test every subsystem, in about two minutes on two cores; AR
 test-full: environment ## The slower tests: a few seeds per sweep, whole evenings, and properties with more examples
 	$(BIN)/python $(PYTEST) --tier=full $(ARGS)
 
+test-wine: environment ## Run the library and the demos with Windows' Python; needs idle cores, wine, binutils and micromamba
+	@$(BIN)/python -m tools.wine
+	$(BIN)/python -m pytest -v --durations=0 tests/wine/checks.py $(ARGS)
+
 coverage: environment ## Run the tests of `make test`, and report the source that they miss in build/coverage/index.html
 	@rm -rf build/coverage
 	TAPMESH_TEST_DEADLINE_SCALE=$${TAPMESH_TEST_DEADLINE_SCALE:-3} $(BIN)/python -m coverage run $(PYTEST) $(QUICK_TESTS) $(ARGS)
@@ -46,10 +55,12 @@ coverage: environment ## Run the tests of `make test`, and report the source tha
 durations: environment ## After .ci/run, record which tests are too slow for `make test`, and which start first
 	@$(BIN)/python -m tests.support.suite.durations $(REPORTS)/test.jsonl $(REPORTS)/test-full.jsonl
 
-check: environment ## Lint, formatting, types, import rules, and the names and flags of every release
+check: environment ## Lint, formatting, types for Linux, Windows and macOS, import rules, and the names and flags of every release
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	$(call MYPY_FOR,win32)
+	$(call MYPY_FOR,darwin)
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py
 	$(BIN)/python -m tools.compatibility
 

@@ -77,10 +77,10 @@ def read_lock(path: Path) -> list[Pin]:
     return pins
 
 
-def runtime_pins(pins: Sequence[Pin], target: Target) -> list[Pin]:
-    """Return what the project and its extras need on `target`, directly or indirectly."""
+def runtime_pins(pins: Sequence[Pin], target: Target, *, also: Sequence[str] = ()) -> list[Pin]:
+    """Return what the project, its extras and the packages in `also` need on `target`, directly or indirectly."""
     candidates = [pin for pin in pins if target.matches(pin.marker)]
-    needed = {_PROJECT}
+    needed = {_PROJECT, *also}
     while more := {pin.name for pin in candidates if pin.required_by & needed} - needed:
         needed |= more
     return [pin for pin in candidates if pin.name in needed]

@@ -1,4 +1,5 @@
-# The quick tests on the oldest and newest supported Python, and `.ci/run` in shards. This has not run on GitHub yet.
+# The quick tests on the oldest and newest supported Python, the library's on Windows and macOS, and `.ci/run` in shards.
+# This has not run on GitHub yet.
 name: CI
 
 on:
@@ -31,6 +32,27 @@ jobs:
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make check check-js docs
       - run: make test
+
+  library:
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [windows-2025, macos-15]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: python -m pip install --require-hashes -r requirements.lock
+      - run: python -m pip install --no-deps -e .
+      # `make test-wine` runs this last command too.
+      - run: >-
+          python -m pytest -m "not soak" tests/unit/mesh/node tests/unit/mesh/shell/system/test_lock.py
+          tests/unit/mesh/shell/system/test_durable_writes.py tests/unit/mesh/shell/identity/test_restore_detection.py
 
   full:
     runs-on: ubuntu-24.04

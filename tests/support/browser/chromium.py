@@ -6,7 +6,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import queue
@@ -150,6 +149,8 @@ class Page(Tab):
 
 def _pipe() -> tuple[int, int]:
     """Return a pipe's (read, write) descriptors, numbered above those that the browser inherits."""
+    import fcntl  # noqa: PLC0415 - the library's tests must load on Windows
+
     ends = os.pipe()
     moved = [fcntl.fcntl(end, fcntl.F_DUPFD_CLOEXEC, _FIRST_FREE) for end in ends]
     for end in ends:

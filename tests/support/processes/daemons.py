@@ -6,7 +6,6 @@ that Patroni detaches, and kills all its descendants when its standard input clo
 
 import ctypes
 import os
-import pwd
 import signal
 import subprocess
 import sys
@@ -20,6 +19,8 @@ def unprivileged():
     """Return the `subprocess` options that run a program as `nobody` under root. PostgreSQL refuses root."""
     if os.geteuid() != 0:
         return {}
+    import pwd  # noqa: PLC0415 - the suite must load on Windows
+
     nobody = pwd.getpwnam("nobody")
     return {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
 

@@ -15,7 +15,7 @@ import sys
 
 PID_PIPE_VARIABLE = "TAPMESH_TEST_PID_PIPE"
 """Names a descriptor to which the script writes the id of the forked process."""
-_FORWARDED = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
+_FORWARDED = [one for one in signal.Signals if one.name in {"SIGHUP", "SIGINT", "SIGTERM"}]  # Windows lacks the first.
 
 
 def fork(server, streams, **request):

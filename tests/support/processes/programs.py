@@ -129,7 +129,7 @@ def forked_cpu_s() -> float:
     """Return the CPU time of the fork servers, and of their children that have exited."""
     statistics = (Path(f"/proc/{server.pid}/stat").read_bytes() for _, server in _fork_servers.values())
     ticks = sum(int(field) for line in statistics for field in line.rpartition(b")")[2].split()[11:15])
-    return ticks / os.sysconf("SC_CLK_TCK")
+    return ticks / os.sysconf("SC_CLK_TCK") if ticks else 0.0  # Windows has neither forks nor sysconf.
 
 
 def _start(

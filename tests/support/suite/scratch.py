@@ -13,7 +13,7 @@ FREE_BYTES_MIN = 3 * 1024**3
 
 def is_usable(directory):
     """Return False for a small or `noexec` file system, as most containers have."""
-    if not os.access(directory, os.W_OK):
+    if not hasattr(os, "statvfs") or not os.access(directory, os.W_OK):
         return False
     status = os.statvfs(directory)
     return status.f_bavail * status.f_frsize >= FREE_BYTES_MIN and not status.f_flag & os.ST_NOEXEC

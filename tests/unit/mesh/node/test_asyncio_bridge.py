@@ -4,6 +4,7 @@ import asyncio
 import functools
 import math
 import signal
+import sys
 import threading
 
 import pytest
@@ -199,6 +200,7 @@ async def test_failure_of_the_node_ends_the_block(mesh):
 
 
 @pytest.mark.full
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot send Ctrl-C to one process")
 @pytest.mark.parametrize("library", ["asyncio", "trio"])
 @on_asyncio
 async def test_ctrl_c_raises_a_plain_keyboard_interrupt_and_loses_nothing(mesh, tmp_path, library):

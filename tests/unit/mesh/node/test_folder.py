@@ -126,7 +126,7 @@ DAMAGE = {
     "flipped key id": (1, lambda path: flip(path, 5)),
     "renamed": (1, lambda path: path.rename(path.with_name(path.name.replace(".0.", ".1.")))),
     "deleted": (0, Path.unlink),
-    "fifo": (0, lambda path: path.unlink() or os.mkfifo(path)),
+    **({"fifo": (0, lambda path: path.unlink() or os.mkfifo(path))} if hasattr(os, "mkfifo") else {}),
     "symlink": (0, lambda path: path.unlink() or path.symlink_to("missing")),
 }
 
@@ -189,7 +189,7 @@ async def test_export_resumes_after_a_cancellation_and_a_pulled_stick(start, sti
         with scope:
             await a.exchange(stick)
         for _ in range(2):
-            with pytest.raises(LocalError, match="No such file"):
+            with pytest.raises(LocalError, match=r"No such file|not found|cannot find"):
                 await a.exchange(stick)
         assert scope.cancelled_caught and not stick.parent.exists()
         (tmp_path / "pocket").rename(stick.parent)

@@ -31,4 +31,5 @@ print(*sys.modules)
 @pytest.mark.full
 def test_replicating_under_trio_loads_no_discovery_web_or_command_line_code(tmp_path):
     output = subprocess.check_output([sys.executable, "-c", PROGRAM, tmp_path], text=True, timeout=DEADLINE_S)
-    assert UNUSED & set(output.split()) == set()
+    loaded_by_trio = {"asyncio"} if sys.platform == "win32" else set()  # For its pipes.
+    assert UNUSED & set(output.split()) <= loaded_by_trio

@@ -81,6 +81,9 @@ async def failure(directory, **options):
     return str(raised.value).replace(str(directory), "DIR")
 
 
+NEEDS_MODES = pytest.mark.skipif(os.name == "nt", reason="Windows has no modes")
+
+
 def overwrite(path):
     path.write_bytes(b"lightning" * 500)
 
@@ -91,7 +94,7 @@ def overwrite(path):
         ("own.db", overwrite, "never replaced", "'tapmesh log ls --dir DIR'"),
         ("own.db", os.unlink, "missing or empty", "delete own.db.made"),
         ("replica.db", overwrite, "none of this device's own", "'tapmesh device set-aside --dir DIR'"),
-        ("log.key", lambda path: path.chmod(0o644), "has mode 0644", "chmod 600"),
+        pytest.param("log.key", lambda path: path.chmod(0o644), "has mode 0644", "chmod 600", marks=NEEDS_MODES),
         ("device.pem", os.unlink, "no enrolled device", "'tapmesh device request'"),
         ("root.pem", overwrite, "not a valid certificate", "root certificate"),
     ],

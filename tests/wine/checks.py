@@ -1,0 +1,144 @@
+"""Windows' CPython under Wine. Only `make test-wine` runs this file, because it needs idle cores."""
+
+import json
+import shlex
+import signal
+import subprocess
+from contextlib import contextmanager, suppress
+
+import httpx2
+import pytest
+import trio
+import yaml
+
+from mesh.node import Authority, open_node
+from tests.support.deadline import DEADLINE_S
+from tests.support.demo import check_case
+from tests.support.library import HOST
+from tests.support.paths import TREE
+from tests.support.processes.programs import eventually
+from tools.wine import PYTHON, windows_path, wine_environment
+
+pytestmark = pytest.mark.timeout(60 * DEADLINE_S)
+
+MEMBER = """
+import asyncio, sys
+from mesh.node import open_node
+
+async def main():
+    async with open_node("windows", host="127.0.0.1", peers=[("127.0.0.1", int(sys.argv[1]))]) as node:
+        await node.wait_synced("linux")
+        notes = await node.map("notes")
+        await notes.set("windows", notes["linux"] + " received")
+        await node.append_many(1000, [event.body[::-1] async for event in node.read() if event.kind == 1000])
+        await node.wait_replicated()
+        await node.exchange("stick")
+
+asyncio.run(main())
+"""
+OFFICE_PAGES = "/ /backup /cases /closing /devices /lists /payouts /sales /settings /tickets /traders /wristbands"
+
+
+@contextmanager
+def start_python(*arguments, cwd=TREE):
+    """Python under Wine does not start if a standard stream is a file, so all are pipes."""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    options = {"cwd": cwd, "env": wine_environment(), "encoding": "utf-8", "start_new_session": True}
+    with subprocess.Popen(["wine", PYTHON, *map(str, arguments)], **pipes, **options) as process:
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                process.kill()
+
+
+def run_python(*arguments, cwd=TREE, exit_code=0):
+    with start_python(*arguments, cwd=cwd) as process:
+        output, errors = process.communicate()
+    assert process.returncode == exit_code, output + errors
+    return errors if exit_code else output
+
+
+def tapmesh(*arguments, **options):
+    return run_python("-m", "mesh", *arguments, **options)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _wine_server():
+    """Start Wine's services first, or they would inherit a test's pipes. Stopping them ends all its programs."""
+    options = {"env": wine_environment(), "stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL}
+    subprocess.run(["wineserver", "--persistent"], check=False, **options)
+    subprocess.run(["wine", "wineboot"], stderr=subprocess.DEVNULL, check=True, **options)
+    yield
+    subprocess.run(["wineserver", "--kill"], check=False, **options)
+
+
+def test_library_tests_pass_with_the_command_of_the_github_workflow():
+    workflow = yaml.safe_load((TREE / ".github/workflows/ci.yml").read_text("utf-8"))
+    _, *arguments = shlex.split(workflow["jobs"]["library"]["steps"][-1]["run"])
+    print(run_python(*arguments).splitlines()[-1])  # noqa: T201
+
+
+async def test_library_syncs_with_a_linux_peer_by_network_and_by_folder(tmp_path):
+    authority = Authority.create(tmp_path / "authority", "Notes")
+    for name in ("linux", "windows", "offline"):
+        authority.enrol(tmp_path / name, name)
+    bodies = [b"%d\r\n\x1a\n" % number for number in range(1000)]
+
+    async def assert_has_replies(node):
+        assert (await node.map("notes"))["windows"] == "Żurek received"
+        received = [event.body async for event in node.read() if event.kind == 1000]
+        assert sorted(received) == sorted([*bodies, *(body[::-1] for body in bodies)])
+
+    async with open_node(tmp_path / "linux", host=HOST) as linux:
+        await (await linux.map("notes")).set("linux", "Żurek")
+        await linux.append_many(1000, bodies)
+        await trio.to_thread.run_sync(lambda: run_python("-c", MEMBER, linux.port, cwd=tmp_path))
+    async with open_node(tmp_path / "linux", host=HOST) as linux, open_node(tmp_path / "offline", host=HOST) as offline:
+        await offline.exchange(tmp_path / "stick")
+        await assert_has_replies(linux)
+        await assert_has_replies(offline)
+
+
+def test_demo_catches_the_clone_and_settles_every_sale(tmp_path):
+    figures = json.loads(tapmesh("demo", "--json", "--out", windows_path(tmp_path)))
+    assert figures["ok"] and figures["declined_after_proof"]
+    assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
+    assert check_case(tmp_path / "case.cbor", tmp_path / "venue.pem").returncode == 0
+
+
+def test_playable_festival_sells_settles_serves_its_office_and_stops_on_ctrl_c(tmp_path):
+    with start_python("-m", "mesh", "demo", "--play", "--json") as demo:
+        ready = json.loads(demo.stdout.readline() or pytest.fail(demo.stderr.read()))
+        site, (origin, _, token) = ready["directory"], ready["address"].partition("/#")
+        headers = {"origin": origin, "authorization": f"Bearer {token}"}
+        with httpx2.Client(base_url=origin, headers=headers, timeout=DEADLINE_S) as page:
+            page.post("/control", json=["crowd", True]).raise_for_status()
+            eventually(lambda: (page.get("/state").json()["ledger"] or {}).get("sales", "").strip("EUR 0."))
+            state = page.get("/state").json()
+        assert state["ledger"]["is_balanced"] and not state["stopped"]
+        assert json.loads(tapmesh("status", "--dir", rf"{site}\gateway", "--json"))["running"]
+
+        origin, _, token = state["pages"]["Office"].partition("/#")
+        with httpx2.Client(base_url=origin, headers={"origin": origin}, timeout=DEADLINE_S) as office:
+            office.post("/sign-in", data={"token": token})
+            for path in OFFICE_PAGES.split():
+                assert 'href="/devices"' in office.get(path).raise_for_status().text, path
+        tapmesh(
+            "venue", "backup", "backup.tar.gz", rf"--venue={site}\office", rf"--ledger-dir={site}\ledger", cwd=tmp_path
+        )
+
+        demo.send_signal(signal.SIGINT)
+        assert (demo.communicate()[1], demo.returncode) == ("", 0)
+
+
+def test_board_commands_say_that_they_need_linux():
+    assert "'tapmesh board' needs Linux" in tapmesh("board", "setup", exit_code=2)
+
+
+def test_copied_authority_enrols_nobody(tmp_path):
+    assert "Żurek" in tapmesh("venue", "init", "event", "--name=Żurek", "--zone=a", "--per-tap-cap=50", cwd=tmp_path)
+    subprocess.run(["cp", "-a", "event", "copy"], cwd=tmp_path, check=True)
+    enrol = ("venue", "enrol", "Bar", "--role=reader", "--device=bar")
+    assert "restored from a backup" in tapmesh(*enrol, "--venue=copy", cwd=tmp_path, exit_code=2)
+    tapmesh(*enrol, "--venue=event", cwd=tmp_path)
