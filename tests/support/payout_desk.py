@@ -11,6 +11,7 @@ from mesh.core.kinds import Kind
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, record_location
 from tests.support.devices.replicas import store_logs
 from tests.support.guest_page import IBAN
 from tests.support.processes.programs import unwrap
@@ -21,6 +22,8 @@ EXPORT = ("export", "--ledger=https://127.0.0.1:1", "--name=Fest", f"--iban={IBA
 class Desk:
     def __init__(self, event):
         self.event, self.venue, self.number = event, event.office, wristband_number(event.band.card)
+        if detect_origin(key := self.venue / "authority/root.key") is AuthorityOrigin.UNKNOWN:
+            record_location(key)  # As `venue init` does.
 
     def receive_logs(self):
         """Give the office the night's logs, closed and acknowledged, and the end of the event."""

@@ -188,7 +188,7 @@ def load_identity(directory: Path) -> Identity:
             f"there is no enrolled device in {directory}, so it cannot sign or sync. {Advice.NOT_ENROLLED.text()}"
         )
     root, certificate = read_device_certificates(directory)
-    require_private_modes((directory / name for name in (LOG_KEY_FILE, LOG_TOKEN_FILE, LINK_KEY_FILE)), "a private key")
+    require_private_modes((directory / LOG_KEY_FILE, directory / LINK_KEY_FILE), "a private key")
     signer = load_log_signer(directory)
     link_key = load_private_key(directory / LINK_KEY_FILE).public_key().public_bytes_raw()
     if (link_key, signer.public_key) != (certificate.link_key, certificate.log_key):
