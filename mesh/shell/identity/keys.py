@@ -24,10 +24,11 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from nacl.signing import SigningKey
+from nacl.bindings import crypto_sign, crypto_sign_seed_keypair
 
 from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
+from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.limits import KEY_FILE_BYTES_MAX, TOKEN_URI_CHARS_MAX
@@ -61,13 +62,12 @@ class TokenLibraryMissing(LocalError):
 
 
 class FileKey:
-    """A key from a file. The seed stays inside libsodium's signing key object."""
+    """A key from a file. It bypasses `nacl.signing`, whose result objects slow down every signature."""
 
     __slots__ = ("_key", "_public_key")
 
     def __init__(self, seed: bytes) -> None:
-        self._key = SigningKey(seed)
-        self._public_key = bytes(self._key.verify_key)
+        self._public_key, self._key = crypto_sign_seed_keypair(seed)
 
     @property
     def public_key(self) -> bytes:
@@ -76,7 +76,7 @@ class FileKey:
 
     def sign(self, message: bytes) -> bytes:
         """Return the 64-byte Ed25519 signature of `message`."""
-        return self._key.sign(message).signature
+        return crypto_sign(message, self._key)[:SIGNATURE_BYTES]
 
     def __repr__(self) -> str:
         return f"FileKey(public_key={self._public_key.hex()})"
