@@ -11,8 +11,9 @@ Only trusted entries are delivered. If one loses that status later, a :class:`Re
 :mod:`mesh.errors`.
 """
 
+from typing import TYPE_CHECKING
+
 from mesh.core.kinds import APPLICATION_KINDS
-from mesh.node.authority import Authority
 from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Event, ExchangeResult, Fork, Retraction, Revocation
 from mesh.node.gaps import Gap
@@ -20,6 +21,22 @@ from mesh.node.maps import Map, MapValue
 from mesh.node.member import Node
 from mesh.node.opening import open_node
 from mesh.node.status import PeerStatus, Status
+
+if TYPE_CHECKING:
+    from mesh.node.authority import Authority
+else:
+
+    def __getattr__(name: str) -> object:
+        """Import `Authority` on first use, because most programs only run a member's node."""
+        if name != "Authority":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from mesh.node.authority import Authority  # noqa: PLC0415
+
+        return Authority
+
+    def __dir__() -> list[str]:
+        return [*globals(), "Authority"]
+
 
 __all__ = [
     "APPLICATION_KINDS",

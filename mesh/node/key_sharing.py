@@ -16,7 +16,7 @@ from mesh.device.own_logs import EntryDraft
 from mesh.node.grants import MEMBERSHIP, parse_grant, sign_grants
 from mesh.node.host import IndexHost
 from mesh.replication.events import BatchImported
-from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, encode_request, import_entries_file
+from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, encode_request
 from mesh.shell.identity.authority import Authority as Registry
 from mesh.shell.system.files import write_new_file
 
@@ -30,12 +30,6 @@ def hand_over(registry: Registry, member: DeviceCertificate, directory: Path) ->
         write_new_file(directory / f"{subject:040x}{GRANT_SUFFIX}", grant)
     for path in registry.directory.glob(f"*{ENTRIES_SUFFIX}"):
         write_new_file(directory / path.name, path.read_bytes())
-
-
-async def import_handed_over(host: IndexHost) -> None:
-    for path in sorted(host.identity.directory.glob(f"*{ENTRIES_SUFFIX}")):
-        await import_entries_file(host, path)
-        path.unlink()
 
 
 async def publish_keys(host: IndexHost, registry: Registry, *new: RevocationStatement) -> None:

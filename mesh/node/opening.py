@@ -15,10 +15,10 @@ from mesh.node.calls import Calls, MakeCalls
 from mesh.node.directories import require_directory
 from mesh.node.host import IndexHost
 from mesh.node.index import CHECKPOINT_FORMAT
-from mesh.node.key_sharing import import_handed_over
 from mesh.node.last_errors import LOGGER
 from mesh.node.member import Node
 from mesh.node.syncing import linger
+from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, import_entries_file
 from mesh.shell.devices.host import open_host
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
@@ -88,6 +88,13 @@ async def open_node(
         raise
 
 
+async def _import_handed_over(host: IndexHost) -> None:
+    """Import the key entries that `Authority.enrol` left in the directory."""
+    for path in sorted(host.identity.directory.glob(f"*{ENTRIES_SUFFIX}")):
+        await import_entries_file(host, path)
+        path.unlink()
+
+
 @asynccontextmanager
 async def _open_on_trio(path: Path, settings: NetworkSettings, make_calls: MakeCalls) -> AsyncIterator[Node]:
     identity = load_identity(path)
@@ -98,7 +105,7 @@ async def _open_on_trio(path: Path, settings: NetworkSettings, make_calls: MakeC
         async with opened as running, trio.open_nursery() as nursery:
             running.tasks = nursery
             try:
-                await import_handed_over(running)
+                await _import_handed_over(running)
                 nursery.start_soon(running.appender.run)
                 network = Network(running, settings, partial(LOGGER.warning, "%s"), errors=running.errors)
                 yield Node(running, await nursery.start(network.run))

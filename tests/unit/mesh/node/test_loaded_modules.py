@@ -33,3 +33,13 @@ def test_replicating_under_trio_loads_no_discovery_web_or_command_line_code(tmp_
     output = subprocess.check_output([sys.executable, "-c", PROGRAM, tmp_path], text=True, timeout=DEADLINE_S)
     loaded_by_trio = {"asyncio"} if sys.platform == "win32" else set()  # For its pipes.
     assert UNUSED & set(output.split()) <= loaded_by_trio
+
+
+@pytest.mark.full
+def test_authority_is_listed_but_loaded_only_on_first_use():
+    program = "import sys, mesh.node; print(*sys.modules); print(*dir(mesh.node)); print(mesh.node.Authority.__name__)"
+    output = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=DEADLINE_S)
+    loaded, listed, name = output.splitlines()
+    assert {"mesh.node.authority", "mesh.node.grants", "mesh.shell.identity.authority"} & set(loaded.split()) == set()
+    assert name == "Authority"
+    assert name in listed.split()
