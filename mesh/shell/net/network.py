@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -27,7 +27,6 @@ from mesh.replication.link_policy import Connection, LinkPolicy, Refused, create
 from mesh.replication.messages import Bye, Clock, encode_message
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
-from mesh.shell.net import discovery_events
 from mesh.shell.net.causes import describe_dial_error
 from mesh.shell.net.connection_errors import ConnectionErrors, ErrorLog
 from mesh.shell.net.duplicate_identity import DuplicateDetector
@@ -54,6 +53,9 @@ from mesh.shell.net.tls import (
     negotiated_protocol,
 )
 from mesh.shell.net.transport import BoundListeners, LinkTransport, TlsTransport
+
+if TYPE_CHECKING:
+    from mesh.shell.net import discovery_events
 
 OWN_NAME_PAUSE_S: Final = 2.0
 """The pause between checks of announcements of this device's own name, which anybody can send."""
@@ -440,6 +442,8 @@ class Network:
             self._peer_manager.handle(event)
 
     async def _discover(self, transport: LinkTransport, peer_manager: PeerManager) -> None:
+        from mesh.shell.net import discovery_events  # noqa: PLC0415  (unused without mDNS)
+
         own = discovery_events.NodeAnnouncement(
             venue=self.device.root.venue_id.hex()[:16],
             node=self.device.certificate.node,

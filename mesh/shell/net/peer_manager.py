@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -16,8 +17,10 @@ from mesh.replication.contacts import Address, Contact
 from mesh.replication.messages import encode_message
 from mesh.replication.overlay import Overlay
 from mesh.replication.overlay_events import Dial, DialFailed, Drop, Event, Tick
-from mesh.shell.net.discovery_events import PeerFound
 from mesh.shell.net.routes import without_scope
+
+if TYPE_CHECKING:
+    from mesh.shell.net.discovery_events import PeerFound
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,17 +8,19 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.discovery_events import DiscoveryEvent, NodeAnnouncement
 from mesh.shell.net.listeners import PendingListener, open_listeners
 from mesh.shell.net.tls import LINK_PROTOCOLS, PROBE_PROTOCOL, client_context, handshake, server_context
 from mesh.shell.net.tls_stream import TlsListener, TlsStream
+
+if TYPE_CHECKING:
+    from mesh.shell.net.discovery_events import DiscoveryEvent, NodeAnnouncement
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ import pytest
 from tests.support.deadline import DEADLINE_S
 
 UNUSED = {"asyncio", "automerge", "click", "h11", "httpx2", "jinja2", "mesh.courier", "mesh.web", "zeroconf"}
+UNUSED |= {"mesh.shell.net.discovery_events"}
 PROGRAM = """
 import os, sys, trio
 from mesh.node import Authority, open_node
