@@ -4,6 +4,7 @@ import asyncio
 import json
 import shutil
 import socket
+import sys
 from dataclasses import asdict
 
 import pytest
@@ -38,6 +39,8 @@ def start(authority, tmp_path):
 @pytest.fixture
 def port():
     """A port that refuses connections, and that only a node which asks for it can take."""
+    if sys.platform != "linux":
+        pytest.skip("only Linux lets a listener take a port that another socket has reserved")
     with socket.socket() as reserved:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind((HOST, 0))
