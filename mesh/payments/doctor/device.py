@@ -10,6 +10,7 @@ import shutil
 import ssl
 import stat
 import statistics
+import sys
 import time
 from contextlib import closing
 from importlib.metadata import PackageNotFoundError, requires, version
@@ -285,7 +286,8 @@ def check_versions(device: ExaminedDevice) -> list[Diagnosis]:
         needed = []
     for requirement in needed:
         match = _DISTRIBUTION.match(requirement)
-        if match is None or "extra ==" in requirement:
+        is_for_another_system = "sys_platform ==" in requirement and sys.platform not in requirement
+        if match is None or "extra ==" in requirement or is_for_another_system:
             continue
         try:
             found[match[0]] = version(match[0])
