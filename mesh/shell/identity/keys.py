@@ -20,11 +20,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import nacl.bindings
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from nacl.bindings import crypto_sign, crypto_sign_seed_keypair
 
 from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
@@ -67,7 +67,7 @@ class FileKey:
     __slots__ = ("_key", "_public_key")
 
     def __init__(self, seed: bytes) -> None:
-        self._public_key, self._key = crypto_sign_seed_keypair(seed)
+        self._public_key, self._key = nacl.bindings.crypto_sign_seed_keypair(seed)
 
     @property
     def public_key(self) -> bytes:
@@ -76,7 +76,7 @@ class FileKey:
 
     def sign(self, message: bytes) -> bytes:
         """Return the 64-byte Ed25519 signature of `message`."""
-        return crypto_sign(message, self._key)[:SIGNATURE_BYTES]
+        return nacl.bindings.crypto_sign(message, self._key)[:SIGNATURE_BYTES]
 
     def __repr__(self) -> str:
         return f"FileKey(public_key={self._public_key.hex()})"

@@ -18,6 +18,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.contacts import CONTACTS_FILE, ContactLog, keep_contacts_saved, read_contacts
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.limits import UPSTREAM_WAIT_S
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
@@ -153,7 +154,9 @@ def test_idle_devices_are_told_from_dead_ones(event):
         ["Till", "Silent", f"{format_duration(3597)} ago"],
         ["Bar F", "Running", f"{format_duration(300)} ago"],
     ]
-    assert rows({gate: now_ms - 20_000})[1] == ["Gate", "Silent", f"{format_duration(20)} ago"]
+    assert rows({gate: now_ms - 1000 * UPSTREAM_WAIT_S})[1][1] == "Running", "its long poll is still open"
+    silent_s = UPSTREAM_WAIT_S + 20
+    assert rows({gate: now_ms - 1000 * silent_s})[1] == ["Gate", "Silent", f"{format_duration(silent_s)} ago"]
 
 
 async def test_contacts_are_saved_in_the_background_and_survive_a_restart(tmp_path, autojump_clock):
