@@ -86,7 +86,8 @@ class ExchangeResult:
     Attributes:
         imported: The number of entries that were new to the node, whether or not they are trusted.
         exported: The number of entries that were new to the folder.
-        problems: One message for each file that could not be imported, and one if this member is revoked.
+        problems: One message for each file that could not be imported, one if the folder has too many directories to
+            search, and one if this member is revoked.
         refused: The paths of the intact files that were not stored. They are also `problems`, unless the node only has
             enough of a revoked member's untrusted entries.
         created: The folder did not exist. Unless this is its first use, the stick is probably not mounted.

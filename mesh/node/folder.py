@@ -89,9 +89,11 @@ class _Exchange:
 
     async def run(self) -> ExchangeResult:
         created = await self._in_thread(self._files.create)
+        problems: list[str] = []
         for _ in range(_SCANS_MAX):
             with self._host.importing():
-                await self._import(await self._in_thread(self._files.scan))
+                files, problems = await self._in_thread(self._files.scan)
+                await self._import(files)
             if not await self._needs_rescan():
                 break
         refused = tuple(sorted(file.path for file in self._cache.refused))
@@ -101,7 +103,7 @@ class _Exchange:
         if self._host.is_revoked:
             return result(self._imported, 0, (f"{self._keyring.problem}, so it exports nothing",))
         present = await self._in_thread(lambda: [file for file in self._problems if os.path.lexists(file.path)])
-        problems = [f"{file.path}: {self._problems[file]}" for file in present if not await self._is_surplus(file)]
+        problems += [f"{file.path}: {self._problems[file]}" for file in present if not await self._is_surplus(file)]
         if not self._keyring.can_encrypt and not self._host.usage(Lane.CONTROL).logs:
             await self._host.open_lane(Lane.CONTROL)  # Its genesis shows an authority whom it has forgotten.
         await self._export()

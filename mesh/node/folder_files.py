@@ -44,12 +44,16 @@ def _stat(lane: Lane, name: ChunkName, path: str, *, is_stray: bool = False) -> 
     return ChunkFile(lane, name, path, status.st_size, (status.st_mtime_ns, status.st_ctime_ns), is_stray)
 
 
-def _find_chunks(items: Iterable[os.DirEntry[str]], *, is_in_place: bool) -> Iterator[ChunkFile]:
+def _find_chunks(items: Iterable[os.DirEntry[str]], problems: list[str], *, is_in_place: bool) -> Iterator[ChunkFile]:
     for item in items:
-        if (match := _STEM.search(item.name.lower())) and item.is_file(follow_symlinks=False):
-            is_stray = not is_in_place or item.name != f"{match[0]}.chunk"
-            with suppress(BadParcel, FileNotFoundError):
-                yield _stat(Lane(int(match[1])), parse_chunk_name(match[2]), item.path, is_stray=is_stray)
+        with suppress(BadParcel):
+            if (match := _STEM.search(item.name.lower())) and item.is_file(follow_symlinks=False):
+                is_stray = not is_in_place or item.name != f"{match[0]}.chunk"
+                with suppress(FileNotFoundError):
+                    yield _stat(Lane(int(match[1])), parse_chunk_name(match[2]), item.path, is_stray=is_stray)
+                continue
+        if item.name.lower().endswith(".chunk") and item.is_file(follow_symlinks=False):
+            problems.append(f"{item.path}: cannot be decrypted without its original name; restore that, or delete it")
 
 
 def _list_directory(path: Path) -> list[os.DirEntry[str]]:
@@ -69,8 +73,10 @@ class FolderFiles:
         """Create the folder, but not its parent, which may be a missing mount point. Return False if it existed."""
         return _ensure_directory(self._path)
 
-    def scan(self) -> list[ChunkFile]:
+    def scan(self) -> tuple[list[ChunkFile], list[str]]:
+        """Return the chunk files, and messages about any that may have been missed."""
         files: list[ChunkFile] = []
+        problems: list[str] = []
         directories, others = deque([self._path]), 0
         while directories:
             directory = directories.popleft()
@@ -80,12 +86,14 @@ class FolderFiles:
                 continue
             try:
                 items = _list_directory(directory)
-                files += _find_chunks(items, is_in_place=is_own)
+                files += _find_chunks(items, problems, is_in_place=is_own)
                 directories += [Path(item.path) for item in items if self._may_have_chunks(item)]
             except OSError:
                 if is_own or directory == self._path:  # Others, such as lost+found, need not be readable.
                     raise
-        return sorted(files)
+        if others > _OTHER_DIRECTORIES_MAX:
+            problems.append(f"{self._path}: too many directories to search them all; give the mesh its own folder")
+        return sorted(files), sorted(problems)
 
     def _is_own(self, directory: Path) -> bool:
         """Return True if this mesh writes there. On FAT, the name may be in upper case."""

@@ -54,7 +54,7 @@ class _Forwarder:
     def __init__(self, host: IndexHost, name: str, outbox: Outbox, batch_size: int, *, follow: bool) -> None:
         self._host, self._name, self._outbox, self._follows = host, name, outbox, follow
         self._batch_size = self._batch_size_max = batch_size
-        """It halves after a failure, because the receiver or the link may have a limit, and grows back more slowly."""
+        """It drops to half of a failed batch, because the receiver or link may have a limit, and grows back slowly."""
         self._source = f"forwarding to {name}"
         self._feed = Feed(host, outbox.cursor)
         self._backlog: Backlog | None = None
@@ -86,7 +86,7 @@ class _Forwarder:
         first, *others = self.batch
         subject = "" if others else f"cannot send {_describe(first)}, and later events wait for it: "
         self._host.errors.report(self._source, f"{subject}{type(error).__name__}: {error}; still trying")
-        self._batch_size = max(1, self._batch_size // 2)
+        self._batch_size = max(1, len(self.batch) // 2)
         await trio.sleep(self._retry_s * random.uniform(0.5, 1.0))
         self._retry_s = min(2 * self._retry_s, _RETRY_S_MAX)
         await self._prepare(is_saved=True)

@@ -21,6 +21,7 @@ from mesh.node.gaps import GapFinder
 from mesh.node.index import LogIndex
 from mesh.node.last_errors import LOGGER, LastErrors
 from mesh.replication import events
+from mesh.replication.ingest import STILL_GROWING
 from mesh.shell.devices import host_notices
 from mesh.shell.devices.host import Host
 from mesh.shell.identity.keys import Identity
@@ -115,5 +116,7 @@ class IndexHost(Host):
                 LOGGER.info("disconnected from %s: %s", peer.name, description)
             case host_notices.OperatorNote(text):
                 self.errors.report("replication", text, expires=True)
+            case host_notices.RevocationReceived() if STILL_GROWING in self.errors.by_source.get("replication", ""):
+                self.errors.clear("replication")  # A correction renews the log's budget. The next refusal is reported.
             case _:
                 pass

@@ -104,9 +104,14 @@ class MapMerger:
             stored = decode_write(entry)
             assert stored is not None
             write.result = stored.version
-            await self.catch_up()
         except Exception as error:  # noqa: BLE001
             write.result, has_failed = error, True
+        else:
+            try:
+                await self.catch_up()
+            except BaseException:  # This ends the node, but the write is durable, so it succeeds and stays visible.
+                self._notify(write.map, partial(self._listeners[write.map], {write.key: (stored.version,)}))
+                raise
         finally:
             self._notify(write.map, partial(on_end, has_failed))
             write.ended.set()

@@ -1,7 +1,8 @@
 """maps.db: every trusted write to a map, which of them are current, and the cursor that they reflect.
 
 Replaced writes stay, because a retraction can make them current again. The file is derived from the logs, so a damaged
-one is discarded. Every method blocks.
+one is discarded. A backup of a running node can mix pages from different moments, which SQLite does not notice, so the
+cursor's row has a checksum of all the others. Every method blocks.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from contextlib import contextmanager
 from copy import copy
 from pathlib import Path
 from typing import Final, TypeAlias
+from zlib import crc32
 
 import apsw
 import cbor2
@@ -26,23 +28,31 @@ MAPS_FILE: Final = "maps.db"
 _SCHEMA: Final = """
 CREATE TABLE write (
     log_id BLOB NOT NULL, seq INTEGER NOT NULL, map TEXT NOT NULL, key TEXT NOT NULL, is_current INTEGER NOT NULL,
-    clock INTEGER NOT NULL, time_ms INTEGER NOT NULL, id BLOB NOT NULL UNIQUE, author TEXT NOT NULL, value TEXT,
-    UNIQUE (log_id, seq)
+    clock INTEGER NOT NULL, time_ms INTEGER NOT NULL, id BLOB NOT NULL UNIQUE, author TEXT NOT NULL,
+    crc INTEGER NOT NULL, value TEXT, UNIQUE (log_id, seq)
 );
 CREATE INDEX current_write ON write (map, key) WHERE is_current;
 CREATE TABLE replacement (
     log_id BLOB NOT NULL, seq INTEGER NOT NULL, replaced BLOB NOT NULL, PRIMARY KEY (log_id, seq, replaced)
 ) WITHOUT ROWID;
 CREATE INDEX replacement_of ON replacement (replaced);
-CREATE TABLE bookmark (log_id BLOB PRIMARY KEY, saved BLOB NOT NULL) WITHOUT ROWID;
-CREATE TABLE cursor AS SELECT x'' AS saved;
+CREATE TABLE bookmark (log_id BLOB PRIMARY KEY, saved BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE cursor AS SELECT x'' AS saved, 0 AS checksum;
 """
-_LAYOUT: Final = Layout(int.from_bytes(b"maps"), 1, _SCHEMA)
+_TERMS: Final = {"write": "({0}.crc << {0}.is_current)", "replacement": "{0}.seq", "bookmark": "{0}.crc"}
+"""What a row of each table adds to the checksum."""
+_TRIGGERS: Final = "".join(
+    f"CREATE TRIGGER {table}_{event} AFTER {event} ON {table} BEGIN UPDATE cursor SET checksum = checksum {diff}; END;"
+    for table, term in _TERMS.items()
+    for added, removed in [(f"+ {term.format('new')}", f"- {term.format('old')}")]
+    for event, diff in [("insert", added), ("delete", removed), ("update", f"{added} {removed}")]
+)
+_LAYOUT: Final = Layout(int.from_bytes(b"maps"), 2, _SCHEMA + _TRIGGERS)
 _MERGE: Final = """
-UPDATE write SET is_current = NOT EXISTS (
+UPDATE write SET is_current = NOT is_current WHERE id = ? AND is_current = EXISTS (
     SELECT 1 FROM replacement CROSS JOIN write AS later USING (log_id, seq)
     WHERE replaced = write.id AND later.map = write.map AND later.key = write.key AND later.clock >= write.clock
-) WHERE id = ?
+)
 """
 _CURRENT: Final = "SELECT key, clock, time_ms, id, author, value FROM write WHERE is_current AND map = ?"
 
@@ -62,12 +72,22 @@ class MapStore:
             self._open()
 
     def _open(self) -> None:
+        has_wal = Path(f"{self._path}-wal").exists()
         self._file = StoreFile(self._path, "NORMAL", layout=_LAYOUT, is_rebuildable=True)
         self._db = self._file.db
         with self._transaction():
+            self._verify(with_indexes=has_wal)
             self.cursor = Cursor(self._db.execute("SELECT saved FROM cursor").get)
             for log_id, saved in self._db.execute("SELECT log_id, saved FROM bookmark"):
                 self.cursor.bookmarks[log_id] = Bookmark(*cbor2.loads(saved))
+
+    def _verify(self, *, with_indexes: bool) -> None:
+        """Comparing the indexes with their tables is slow, so it is reserved for a file that was not closed."""
+        check = "integrity_check" if with_indexes else "quick_check"
+        sums = (f"SELECT coalesce(sum({term.format(table)}), 0) FROM {table}" for table, term in _TERMS.items())
+        checksum = sum(self._db.execute(query).get for query in sums)
+        if self._db.pragma(check) != "ok" or checksum != self._db.execute("SELECT checksum FROM cursor").get:
+            raise apsw.CorruptError("the file is inconsistent")
 
     def close(self) -> None:
         self._file.close()
@@ -88,7 +108,7 @@ class MapStore:
             with self._file.transaction():
                 yield
         except StorageError as error:
-            if not isinstance(error.__cause__, apsw.CorruptError):
+            if not isinstance(error.__cause__, apsw.CorruptError | apsw.ConstraintError):
                 raise
             self.close()
             self._discard()
@@ -123,8 +143,9 @@ class MapStore:
 
     def _insert(self, entry: Entry, write: Write) -> None:
         position = entry.log_id, entry.seq
-        row = *position, write.map, write.key, *write.version
-        self._db.execute("INSERT INTO write VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?)", row)
+        *fields, value = write.version
+        row = *position, write.map, write.key, *fields, crc32(entry.id), value
+        self._db.execute("INSERT INTO write VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?, ?)", row)
         replacements = [(*position, replaced) for replaced in set(write.replaces)]
         self._db.executemany("INSERT INTO replacement VALUES (?, ?, ?)", replacements)
         self._db.executemany(_MERGE, [(identifier,) for identifier in (write.version.id, *write.replaces)])
@@ -141,10 +162,10 @@ class MapStore:
     def _save_cursor(self, moved_logs: Iterable[bytes]) -> None:
         """Each bookmark has a row, so that a write costs the same however many logs there are."""
         for log_id in moved_logs:
+            self._db.execute("DELETE FROM bookmark WHERE log_id = ?", (log_id,))  # REPLACE would skip a trigger.
             if bookmark := self.cursor.bookmarks.get(log_id):
-                self._db.execute("REPLACE INTO bookmark VALUES (?, ?)", (log_id, cbor2.dumps(bookmark)))
-            else:
-                self._db.execute("DELETE FROM bookmark WHERE log_id = ?", (log_id,))
+                saved = cbor2.dumps(bookmark)
+                self._db.execute("INSERT INTO bookmark VALUES (?, ?, ?)", (log_id, saved, crc32(saved)))
         rest = copy(self.cursor)
         rest.bookmarks = {}
         self._db.execute("UPDATE cursor SET saved = ?", (bytes(rest),))

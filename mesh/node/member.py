@@ -150,8 +150,8 @@ class Node:
             name: The destination. Progress is saved under this name; a new one starts from the beginning.
             send: Returns once the receiver has stored the batch durably. If it raises an exception, the events are
                 sent again after 0.5 to 30 s, and the status shows the error. None is skipped. Give it a timeout.
-            batch_size: The most events in one batch, up to 10,000. The limit halves after each failure, and recovers
-                with each success. A batch is not delayed in order to fill it.
+            batch_size: The most events in one batch, up to 10,000. The limit drops to half of a failed batch, and
+                recovers with each success. A batch is not delayed in order to fill it.
             follow: If False, return once the entries that this node has now are sent.
 
         Raises:

@@ -42,6 +42,7 @@ OWN_BRANCH: Final = 0
 """The branch of an own log that this device writes. Entries signed elsewhere with its key get other branches."""
 COMPARISONS_MAX: Final = 64
 """Batches that may wait for a store read at once. Further ones are dropped, and anti-entropy fetches them again."""
+STILL_GROWING: Final = "forked or was revoked, and is still growing"
 _SAMPLE_ENTRIES: Final = 2 * ACKNOWLEDGEMENT_LOG_ENTRIES
 VERIFY_AT_ONCE_ENTRIES_MAX: Final = 8
 """Batches up to this size are fully verified on arrival, which costs less than reading them back from the store."""
@@ -195,7 +196,7 @@ class Ingester:
             self._overflowing.add(log_id)
             name = self.frontier.logs[log_id].genesis.certificate.name
             limit = f"more than {UNTRUSTED_BYTES_PER_LOG_MAX} bytes of untrusted entries are not stored"
-            effects.append(Note(f"log {log_id.hex()} of {name} forked or was revoked, and is still growing: {limit}"))
+            effects.append(Note(f"log {log_id.hex()} of {name} {STILL_GROWING}: {limit}"))
         trusted_count = self._first_untrusted_seq(log_id) - batch.first_seq
         return batch.front(min(trusted_count, len(batch.ids))) if trusted_count > 0 else None
 

@@ -46,6 +46,7 @@ def test_concurrent_requests_take_the_whole_stock_and_the_table_follows(tmp_path
         server.expect(f"INFO:     Uvicorn running on http://{HOST}:{http_port} (Press CTRL+C to quit)")
         for item in ("tents", "ropes", "lamps"):
             request("PUT", f"/stock/{item}?count={STOCK}")
+        assert request("PUT", f"/stock/{'x' * 257}?count=1")[0] == HTTPStatus.UNPROCESSABLE_ENTITY
         with run_script(tmp_path, "mirror.py", mesh_port):
             with ThreadPoolExecutor(STOCK) as pool:
                 answers = pool.map(lambda _: request("POST", "/stock/tents/take", all_connected.wait), range(STOCK))
@@ -60,3 +61,10 @@ def test_concurrent_requests_take_the_whole_stock_and_the_table_follows(tmp_path
             eventually(lambda: read_table(tmp_path) == {"tents": 0})
         server.process.terminate()
         server.expect("INFO:     Application shutdown complete.")
+
+
+def test_noticeboard_warns_of_a_folder_that_has_nothing_of_its_mesh(tmp_path):
+    save_programs("docs/LIBRARY.md", tmp_path)
+    Mesh(tmp_path, ["hut"])
+    with run_script(tmp_path, "board.py", "hut", "--folder", "stick") as board:
+        board.expect("stick had nothing of this mesh. Is the right stick mounted?")

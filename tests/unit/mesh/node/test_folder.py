@@ -150,8 +150,9 @@ async def test_foreign_files_and_other_meshes_are_left_alone(start, stick, tmp_p
             assert await node.exchange(stick) == ExchangeResult(0, 1, ())
         for directory in (*stick.iterdir(), stick):
             (directory / "1-notes-00000000.chunk").write_text("mine")
-        before = files(stick)
-        assert (await a.exchange(stick), files(stick)) == (NOTHING, before)
+        before, result = files(stick), await a.exchange(stick)
+        assert (result.imported, result.exported, files(stick)) == (0, 0, before)
+        assert ["1-notes" in problem for problem in result.problems] == [True, True]  # Not the other mesh's.
 
 
 async def test_full_stick_keeps_imports_and_carries_the_revocation_first(authority, start, stick, monkeypatch):

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from mesh.errors import LocalError
-from mesh.node import Authority, Entry, ExchangeResult, Gap
+from mesh.node import Authority, Entry, ExchangeResult, Gap, folder_files
 from mesh.replication import ingest
 from tests.support.deadline import DEADLINE_S
 from tests.support.library_mesh import Mesh, carry
@@ -58,12 +58,14 @@ async def test_corrected_revocation_admits_more_entries_on_every_node(tmp_path, 
     async with mesh.open("c") as c, mesh.open("a") as a, mesh.open("b") as b:
         entries = await c.append_many(1000, [bytes(30_000)] * 20)
         await c.exchange(stick)
-        kept = []
+        kept, is_growing = [], []
         for _ in range(4):  # Each round admits one file.
             await mesh.authority.revoke("c", a, keep=kept)
             await carry(a, b, lambda batches: [one for one in batches if one.genesis.certificate.name == "a"])
             await b.exchange(stick)
             kept += [entry async for entry in b.read(untrusted=True)]
+            is_growing.append("still growing" in b.status().errors.get("replication", ""))
+        assert is_growing == [True, True, False, False]
         assert [event async for event in b.read() if isinstance(event, Entry)] == entries
 
 
@@ -140,3 +142,23 @@ async def test_status_names_each_log_with_a_gap_until_it_is_filled(tmp_path, cap
         assert set(b.status().gaps) == {Gap(None, first, 0), Gap(None, third, 0)}
         await carry(c, a)
         assert (a.status().gaps, a.status().errors.get("gaps")) == ((), None)
+
+
+@pytest.mark.parametrize("rename", [lambda name: f"{name[:58]}.CHUNK", lambda name: name.replace(".", " (1).", 1)])
+async def test_file_that_has_lost_its_name_is_reported(tmp_path, rename):
+    mesh = Mesh(tmp_path)
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await a.append(1000, b"")
+        await a.exchange(tmp_path / "stick")
+        (original,) = tmp_path.glob("stick/*/*")
+        renamed = original.rename(original.with_name(rename(original.name)))
+        (problem,) = (await b.exchange(tmp_path / "stick")).problems
+    assert problem.startswith(f"{renamed}: cannot be decrypted without its original name") and renamed.exists()
+
+
+async def test_reaching_the_search_limit_is_reported(tmp_path, monkeypatch):
+    monkeypatch.setattr(folder_files, "_OTHER_DIRECTORIES_MAX", 2)
+    async with Mesh(tmp_path).open("a") as a:
+        for name, is_reported in [("first", False), ("second", True)]:
+            (tmp_path / "stick" / name).mkdir(parents=True)
+            assert ("too many directories" in str((await a.exchange(tmp_path / "stick")).problems)) == is_reported

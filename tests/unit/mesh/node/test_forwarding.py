@@ -1,5 +1,6 @@
 """A receiver that follows the manual ends up with exactly the trusted entries."""
 
+import runpy
 import shutil
 
 import pytest
@@ -9,7 +10,7 @@ from mesh.errors import LocalError
 from mesh.node import Entry, Retraction, forwarding
 from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
-from tests.support.library import forge
+from tests.support.library import forge, save_programs
 from tests.support.library_mesh import Mesh, carry
 
 
@@ -74,7 +75,7 @@ async def test_failed_batch_is_repeated_and_shown_in_the_status_until_it_succeed
         entries = await write(a, 2)
         with trio.fail_after(DEADLINE_S):
             await a.forward("erp", send, follow=False)
-        assert attempts == [(entries, False), (entries, True), (entries, True)]
+        assert attempts == [(entries, False), (entries[:1], True), (entries[:1], True), (entries[1:], False)]
         assert "no route" not in repr(a.status())
 
 
@@ -299,3 +300,20 @@ async def test_correction_that_is_ahead_of_restored_logs_is_made_again(mesh, tmp
             await carry(b, a)
             await receiver.drain(a)
     assert receiver.entries == set(entries)
+
+
+async def test_manuals_advice_skips_only_the_refused_entry_and_each_retry_halves_the_batch(mesh, tmp_path):
+    save_programs("docs/LIBRARY.md", tmp_path)
+    skip_refused = runpy.run_path(tmp_path / "skipping.py")["skip_refused"]
+    receiver, refused_sizes = Receiver(), []
+
+    async def send(batch):
+        if entries[1] in batch:
+            refused_sizes.append(len(batch))
+            raise ValueError("status 422")
+        await receiver.send(batch)
+
+    async with mesh.open("a") as a:
+        entries = await write(a, 8)
+        await a.forward("erp", skip_refused(send, ValueError), batch_size=10_000, follow=False)
+    assert (receiver.entries, refused_sizes) == (set(entries) - {entries[1]}, [8, 4, 2, 2, 1])

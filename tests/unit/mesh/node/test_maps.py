@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from contextlib import closing
 
 import pytest
 import trio
@@ -197,10 +198,6 @@ async def test_damaged_file_is_rebuilt_from_the_logs(mesh, tmp_path, page):
     with (tmp_path / "a" / "maps.db").open("r+b") as file:
         file.seek(page * 4096)
         file.write(b"\xaa" * 4096)
-    try:
-        await write("x")
-    except* StorageError as group:
-        assert "open the node again" in repr(group)  # noqa: PT017
     assert await write("y") == {"x": 1, "y": 1}
 
 
@@ -344,3 +341,67 @@ async def test_file_that_is_ahead_of_restored_logs_is_rebuilt(mesh, tmp_path, lo
     shutil.copy(tmp_path / "b" / "maps.db", backup)
     async with mesh.open("backup") as restored:
         assert await restored.map("m") == {"tents": 12 if lost == "fork" else 40} != ahead
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("backup", ["torn", "stale"])
+@pytest.mark.parametrize("writes", [1, 3, 8])
+async def test_file_with_the_wal_of_another_moment_is_rebuilt_at_once(mesh, tmp_path, backup, writes):
+    file = tmp_path / "a" / ("maps.db" if backup == "torn" else "maps.db-wal")
+    async with mesh.open("a") as a:
+        await write_raw(a, *({"map": "m", "key": f"{n}", "clock": 1, "replaces": [], "value": 0} for n in range(300)))
+        await a.map("m")
+    async with mesh.open("a") as a:
+        board = await a.map("m")
+        await board.set("1", 1)
+        copies = {file: file.read_bytes()}
+        for number in range(writes):
+            await board.set(f"{37 * number}", 2)
+    if backup == "torn":
+        async with mesh.open("a") as a:
+            board = await a.map("m")
+            await board.set("299", 3)
+            copies[wal] = (wal := tmp_path / "a" / "maps.db-wal").read_bytes()
+    for path, data in copies.items():
+        path.write_bytes(data)
+    async with mesh.open("a") as a:
+        restored = await a.map("m")
+        assert (dict(restored), restored.conflicts()) == (dict(board), [])
+
+
+async def test_checksum_follows_replacements_and_retractions_and_notices_any_old_page(mesh, tmp_path):
+    path, versions = tmp_path / "a" / "maps.db", []
+    for run in range(2):
+        async with mesh.open("a") as a, mesh.open("b") as b:
+            await (await a.map("m")).set("k", run)
+            await carry(a, b)
+            await (await b.map("m")).set("k", "b")
+            await carry(b, a)
+            await a.map("m")
+            if run:
+                await mesh.authority.revoke("b", a, keep=[])
+        versions.append(path.read_bytes())
+    with closing(map_store.MapStore(path)) as store:
+        assert store.cursor.bookmarks
+    old, new = versions
+    for start in range(4096, len(old), 4096):
+        path.write_bytes(mixed := new[:start] + old[start : start + 4096] + new[start + 4096 :])
+        path.with_name("maps.db-wal").touch()
+        with closing(map_store.MapStore(path)) as store:
+            assert bool(store.cursor.bookmarks) == (mixed == new)
+
+
+async def test_durable_write_succeeds_although_the_file_then_fails(mesh, monkeypatch):
+    def fail(store, events):
+        raise StorageError("disk full")
+
+    seen = []
+    with monkeypatch.context() as patch, pytest.RaisesGroup(StorageError, flatten_subgroups=True):
+        async with mesh.open("a") as a:
+            board = await a.map("m")
+            patch.setattr(map_store.MapStore, "apply", fail)
+            await board.set("k", 1)
+            seen.append(dict(board))
+            await trio.sleep_forever()
+    async with mesh.open("a") as a:
+        assert seen == [{"k": 1}] == [await a.map("m")]
