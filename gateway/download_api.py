@@ -18,8 +18,10 @@ from typing import Final
 
 from gateway.settlement_api import BadSettlementMessage, parse_epoch, parse_int, parse_log_heads, parse_position
 from mesh import limits
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, Position
+from mesh.core.kinds import Role
 from mesh.replication.priority import Priority
 
 INSTANCE_BYTES: Final = 8
@@ -136,3 +138,8 @@ def _parse_range(item: object) -> WantedRange:
 
 def _encode_positions(positions: Sequence[Position]) -> Value:
     return [[position.seq, position.id] for position in positions]
+
+
+def is_limited_to_essential(device: DeviceCertificate) -> bool:
+    """True for a device that is only a courier. The ledger serves it essential logs, and so nobody's sales."""
+    return device.roles == {Role.COURIER}

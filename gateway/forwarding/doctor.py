@@ -89,11 +89,11 @@ def _describe_ledger(device: ExaminedDevice, addresses: list[AnyAddress], config
 def _describe_running(device: ExaminedDevice, running: list[dict[str, Any]]) -> Iterator[Diagnosis]:
     settings = device.settings
     is_metered = not isinstance(settings, LocalError) and settings.is_on("metered")
-    if is_metered or any(status.get("omitted") for status in running):
+    if is_metered or (any(status.get("omitted") for status in running) and not device.has_role(Role.COURIER)):
         text = "the uplink is metered: a copy of a wristband that paid at another site can pay here until it is blocked"
         yield Diagnosis(_NAME, Severity.REMARK, text, "set metered = false if the data plan allows it")
     for status in running:
-        if (carrier := status.get("standby")) is not None:
+        if (carrier := status.get("standby")) is not None and not status["trouble"]:
             yield Diagnosis(
                 _NAME, Severity.GOOD, f"on standby{carrier and f' for {carrier}'}: its own link is untested"
             )

@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from gateway.download_api import is_limited_to_essential
 from gateway.forward import LocalHead
 from gateway.forwarding.batch_publisher import BatchPublisher
 from gateway.forwarding.downloader import Downloader
@@ -133,7 +134,7 @@ async def open_sender(
     `on_rules_version` receives the newest accounting rules version that both the service and this program support.
     `get_deference_s` returns the time to leave to other devices, before another attempt and again before uploading.
     """
-    client = create_client(device, upstream)
+    client, metered = create_client(device, upstream), metered or is_limited_to_essential(device.certificate)
     connected, connections = trio.open_memory_channel[None](1)
 
     def on_notice(notice: SenderNotice) -> None:

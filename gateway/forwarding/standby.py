@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final, NamedTuple
 
+from gateway.download_api import is_limited_to_essential
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
+from mesh.errors import PeerError
 from mesh.payments.entries.wristband_record import key_id
-from mesh.payments.formats.online_check import decode_check_request
+from mesh.payments.formats.online_check import CheckRequest, decode_check_request
 from mesh.payments.running.device import Device
 from mesh.payments.views.monitoring.heartbeats import LogHeartbeats
 from mesh.payments.views.night.liveness import GRACE_MS
@@ -54,11 +57,17 @@ class Standby:
         self.is_waiting = True
         self.carrier = ""
         """The name of the device for which this one stands by, if there is one."""
+        self.other_path = ""
+        """A device of the site that reports a working uplink, even a suspect, or else an office that relays."""
+        self.overdue_at = -math.inf
+        """The time from which entries that are not settled mean that no path works."""
         self.deference_s = 0.0
         """The delay before each attempt and before uploading, so that a better-ranked device ends an outage alone."""
         self._served_at = now if is_designated else now + _START_S
         self._worked_at = self._progress_at = now
         self._version = 0
+        self._acknowledgers: set[int] = set()
+        """The devices whose acknowledgements have arrived since the start."""
         self._heard: dict[bytes, _Heard] = {}
         self._carriers: set[int] = set()
         self._offline: set[int] = set()
@@ -67,22 +76,32 @@ class Standby:
         """Until when each device is ignored, because entries did not settle while it claimed to work."""
         self._unsettled: dict[bytes, tuple[int, int]] = {}
         """The head and the settled seq of each money log that has grown."""
-        self._check, self._check_due_at = device.newest_own.get(Kind.CHECK_REQUEST), math.inf
+        self._checks: list[tuple[float, CheckRequest]] = []
+        """The site's recent online checks, each with the time at which its response is due."""
+        device.check_requests.clear()
 
     def update(self, now: float, *, is_working: bool) -> None:
         """Review the decision. `is_working` is the state of this device's own uplink."""
         self._read_changes(now)
-        own = _rank(self._device.certificate)
-        site = [log for log in self._find_site(now) if self._suspects.get(log.device.serial, now) <= now]
+        own, whole_site = _rank(self._device.certificate), list(self._find_site(now))
+        has_unanswered_check = self._review_checks(now, whole_site)
+        offices = (peer for peer in self._device.node.links.values() if Role.MANAGER in peer.roles)
+        paths = [log.device for log in whole_site if log.has_uplink]
+        paths += (office for office in offices if office.serial in self._acknowledgers)
+        self.other_path = min(paths, key=_rank).name if paths else ""
+        site = [log for log in whole_site if self._suspects.get(log.device.serial, now) <= now]
         better = [log for log in site if _rank(log.device) < own]
-        # Rank decides between working uplinks. Any of them spares an ordinary device its attempts.
-        carriers = [log.device for log in (better if is_working or self._is_designated else site) if log.has_uplink]
+        # Rank decides between working uplinks. Any that may download sales spares an ordinary device its attempts.
+        adequate = (log for log in site if _rank(log.device) < own or not is_limited_to_essential(log.device))
+        carriers = [log.device for log in (better if is_working or self._is_designated else adequate) if log.has_uplink]
         turn = min(_TURNS_MAX, sum(log.newest.uplink is None for log in better))
         serials = {carrier.serial for carrier in carriers}
-        if self._has_progress() or serials - self._carriers or not self.is_waiting:
+        if has_progress := self._has_progress():
+            self.overdue_at = now + _STALL_S if self._unsettled else math.inf
+        if has_progress or serials - self._carriers or not self.is_waiting:
             self._progress_at = now
         self._carriers, self.carrier = serials, min(carriers, key=_rank).name if carriers else ""
-        if self.is_waiting and self._has_stalled(now, turn):
+        if self.is_waiting and (has_unanswered_check or self._has_stalled(now, turn)):
             self._suspects |= {serial: now + _SUSPICION_S[serial in self._suspects] for serial in serials}
             self._unsettled.clear()
             self.is_waiting = False
@@ -104,15 +123,27 @@ class Standby:
             if log.genesis.lane is Lane.TELEMETRY:
                 self._read_heartbeat(log, now)
             elif is_acknowledgement_log(log.genesis):
-                self._suspects.pop(log.genesis.certificate.serial, None)
+                self._suspects.pop(serial := log.genesis.certificate.serial, None)
+                self._acknowledgers |= {serial} if self._version else set()
             elif log.genesis.lane is Lane.MONEY and self._version and (heads := log.heads()):
+                self.overdue_at = min(self.overdue_at, now + _STALL_S)
                 if not self._unsettled:
                     self._progress_at = now
                 _, settled = self._unsettled.get(log.log_id) or (0, views.receipts.safe_seq(log.log_id))
                 self._unsettled[log.log_id] = max(heads).seq, settled
         self._version = frontier.version
-        if (check := self._device.newest_own.get(Kind.CHECK_REQUEST)) is not self._check:
-            self._check, self._check_due_at = check, now + _CHECK_S
+
+    def _review_checks(self, now: float, site: list[LogHeartbeats]) -> bool:
+        """Return True, once, for an overdue check. No guest waits for one whose author was not here when it arrived."""
+        device = self._device
+        while device.check_requests:
+            author, body = device.check_requests.popleft()
+            if author == device.certificate.serial or any(log.device.serial == author for log in site):
+                with suppress(PeerError):
+                    self._checks.append((now + _CHECK_S, decode_check_request(body)))
+        due = [check for due_at, check in self._checks if due_at <= now]
+        del self._checks[: len(due)]
+        return not all(device.views.checks.has_response(check.card, check.record_hash) for check in due)
 
     def _read_heartbeat(self, log: LogState, now: float) -> None:
         party = key_id(log.genesis.certificate.log_key)
@@ -145,8 +176,5 @@ class Standby:
         return any(settled[log_id] > seq for log_id, (_, seq) in before.items())
 
     def _has_stalled(self, now: float, turn: int) -> bool:
-        if self._check is not None and now >= self._check_due_at:
-            request, self._check_due_at = decode_check_request(self._check), math.inf
-            return not self._device.views.checks.has_response(request.card, request.record_hash)
         is_overdue = bool(self._unsettled) and now >= self._progress_at + _STALL_S + turn * _STALL_TURN_S
         return is_overdue and self._device.node.backlog(now) is None  # Acknowledgements are synced last.

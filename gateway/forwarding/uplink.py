@@ -114,16 +114,29 @@ class Uplink:
 
     def remaining(self) -> int:
         """Count the entries to upload or, without a connection, the money entries that are not settled."""
-        if self.senders:
+        if self.senders and not self._find_substitute():
             return max(self.senders[address].remaining() for address in self.addresses)
+        return self._count_unsettled()
+
+    def _count_unsettled(self) -> int:
         safe_seq = self._device.views.receipts.safe_seq
         return sum(max(0, one.head.seq - safe_seq(one.log_id)) for one in DeviceLogs(self._device).money_heads())
+
+    def _find_substitute(self) -> str:
+        """Name the device through which entries settle while an ordinary device's own attempts fail, if any."""
+        if self.settings.is_designated or not all(sender.last_error for sender in self.senders.values()):
+            return ""
+        is_settling = trio.current_time() < self.standby.overdue_at
+        return self.standby.other_path if is_settling or not self._count_unsettled() else ""
 
     def statuses(self) -> list[UpstreamStatus]:
         known = [*self._preferred, *reversed(self._cache.serials)]
         if self._is_on_standby and (known or self.settings.mdns):
             name = str(known[0]) if known else "the ledger"
             return [UpstreamStatus(name, False, self.remaining(), (), "", standby=self.standby.carrier)]
+        if self.senders and (substitute := self._find_substitute()):
+            address, sender = next(iter(self.senders.items()))
+            return [UpstreamStatus(str(address), False, self.remaining(), (), sender.last_error, standby=substitute)]
         return [_describe(str(address), self.senders[address]) for address in self.addresses]
 
     async def run(self, *, task_status: trio.TaskStatus[None]) -> None:
@@ -230,8 +243,7 @@ class Uplink:
         return {address: one.peer.serial for address, one in clients if isinstance(one, SettlementClient) and one.peer}
 
     def _wants_hints(self) -> bool:
-        """Without mDNS, saved addresses only stand in for a preferred one."""
-        return not self._is_on_standby and (not self.reached if self._preferred else self.settings.mdns)
+        return not self._is_on_standby and (not self.reached or (self.settings.mdns and not self._preferred))
 
     async def _keep_probing(self) -> None:
         while True:

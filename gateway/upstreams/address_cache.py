@@ -14,9 +14,9 @@ import trio
 
 from gateway.upstreams.settlement import SettlementAddress, parse_upstream
 from mesh.errors import LocalError
+from mesh.payments.formats.ledger_address import LEDGER_ADDRESSES_FILE
 from mesh.shell.system.files import read_file, replace_advisory_file
 
-LEDGER_ADDRESSES_FILE: Final = "ledger-addresses.json"
 LEDGER_ADDRESSES_MAX: Final = 16
 UNVERIFIED: Final = 0
 _FILE_BYTES_MAX: Final = 8192

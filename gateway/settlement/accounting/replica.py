@@ -37,6 +37,9 @@ class LedgerReplica:
         needed = (metered_serial is None or self._describe(log, metered_serial).is_essential for log in logs)
         return self._checks.last_change() != checks or any(needed)
 
+    def is_essential(self, log_id: bytes, serial: int) -> bool:
+        return log_id in self._logs.by_id and self._describe(self._logs.by_id[log_id], serial).is_essential
+
     def is_telemetry(self, log_id: bytes) -> bool:
         return self._logs.by_id[log_id].genesis.lane is Lane.TELEMETRY
 

@@ -17,7 +17,8 @@
 | ``GET /v1/ledger`` | JSON: totals, double spends, untrusted logs and quarantined entries |
 | ``GET /v1/status`` | JSON: the service's name, epoch and counts |
 
-Any unrevoked device of the venue may use them all. Errors are JSON ``{"error": message}``.
+Any unrevoked device of the venue may use them all, but a courier downloads only essential logs.
+Errors are JSON ``{"error": message}``.
 """
 
 from __future__ import annotations
@@ -188,8 +189,7 @@ class SettlementService:
             return await self._ack_page(lambda ledger: ledger.first_head_states(log_ids, ACKS_PER_RESPONSE_MAX))
         if request.path == "/v1/entries":
             wanted = download_api.decode_download_request(request.body)
-            batches = await self.read(lambda ledger: ledger.replica.read(wanted))
-            return Response(HTTPStatus.OK, CBOR, api.encode_upload(batches))
+            return await self.read(lambda ledger: _download(ledger, wanted, peer))
         return await self._post_upload(request, peer)
 
     async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
@@ -330,6 +330,13 @@ class SettlementService:
         result = await trio.to_thread.run_sync(work, limiter=self._limiter)
         self._check_lease()
         return result
+
+
+def _download(ledger: VenueLedger, wanted: download_api.DownloadRequest, peer: DeviceCertificate) -> Response:
+    essential = (ledger.replica.is_essential(one.log_id, peer.serial) for one in wanted.ranges)
+    if download_api.is_limited_to_essential(peer) and not all(essential):
+        return error_response(HTTPStatus.FORBIDDEN, f"{peer.name!r} is a courier, and may download only essential logs")
+    return Response(HTTPStatus.OK, CBOR, api.encode_upload(ledger.replica.read(wanted)))
 
 
 def _parse_since(request: Request, name: str = "since") -> int | None:

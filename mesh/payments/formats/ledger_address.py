@@ -8,6 +8,7 @@ from typing import Final
 
 from mesh.errors import LocalError
 
+LEDGER_ADDRESSES_FILE: Final = "ledger-addresses.json"
 LEDGER_PORT: Final = 7443
 _LABEL: Final = r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?"
 _ADDRESS: Final = re.compile(

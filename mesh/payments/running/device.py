@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import threading
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -60,6 +61,7 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 
 _Result = TypeVar("_Result")
 _RECOVERY_QUOTA_SHARE_MAX: Final = 0.5
+_CHECK_REQUESTS_MAX: Final = 64
 _OFFICE_EDITS: Final = frozenset(
     {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, Kind.BANK_PAYOUT, *MANAGER_CLAIM_KINDS}
 )
@@ -127,8 +129,8 @@ class Device(Host):
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
         """This device's own connection to the ledger, unless it is on standby."""
-        self.newest_own: dict[int, bytes] = {}
-        """The body of this device's newest entry of each kind, outside the money lane."""
+        self.check_requests: deque[tuple[int, bytes]] = deque(maxlen=_CHECK_REQUESTS_MAX)
+        """The author's serial and the body of the newest online checks, until the uplink takes them."""
         self.reports_heard = 0
         """A counter that rises with each health report or confirmation. Unlike heartbeats, they are sent at once."""
         self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
@@ -178,10 +180,12 @@ class Device(Host):
             return await self.replica.read(lambda replica: work(lambda log_id: own if log_id in own_logs else replica))
 
     def runs_twice(self) -> bool:
-        """Return True if a copy of this device has run since this process started, by the clock as it is now set."""
+        """Return True if a copy of this device has run since this process started."""
+        # Only logs that have grown count. The time excludes more: lost entries that return after a restore.
         started_ms = self.surroundings.unix_ms() - (self.surroundings.since_start()[1] - self._start_uptime_ms)
-        has_returned = self.history.recovered.entries > 0
-        return has_returned and self.views.open_bars.has_concurrent_logs(self.certificate.serial, started_ms)
+        return self.history.recovered.entries > 0 and self.views.open_bars.has_concurrent_logs(
+            self.certificate.serial, started_ms, ignored=self.history.unchanged_logs
+        )
 
     def follows_history(self) -> bool:
         """Return True if new logs and receipt numbers must follow returned entries. Those of a copy never end."""
@@ -238,7 +242,8 @@ class Device(Host):
         if accepted.genesis.lane is not Lane.MONEY:
             bodies = {fields[KIND]: fields[BODY] for fields in batch.fields}
             self.reports_heard += Kind.HEALTH in bodies or Kind.CONFIRMATION in bodies
-            self.newest_own |= bodies if batch.log_id in self.own_logs else {}
+            if Kind.CHECK_REQUEST in bodies:
+                self.check_requests.append((accepted.genesis.certificate.serial, bodies[Kind.CHECK_REQUEST]))
         if not accepted.on_disk:
             with self.views.changing:
                 self.heard(batch)

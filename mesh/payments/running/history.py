@@ -24,6 +24,8 @@ class OwnHistory:
     def __init__(self, identity: Identity, stored: Mapping[bytes, LogState], own_store: AbstractSet[bytes]) -> None:
         self._certificate, self._stored, self._own_store = identity.certificate, stored, own_store
         self._returned_logs: set[bytes] = set()
+        self.unchanged_logs: set[bytes] = set()
+        """The logs that were stored at startup, and that no peer has extended since."""
         self.high_water = HighWaterFile(identity.directory, identity.certificate.log_key)
         self.recovered = RecoveredLogs()
         self.version = 0
@@ -47,7 +49,7 @@ class OwnHistory:
     def load(self) -> None:
         """Examine the stores at startup."""
         signed = {log_id for log_id, log in self._stored.items() if self._is_author(log.genesis)}
-        self._returned_logs = signed - self._own_store
+        self._returned_logs, self.unchanged_logs = signed - self._own_store, signed
         head = self.mark.head
         if head and self.mark.is_ahead_of(lambda log: head_of(self._stored[log]).seq if log in self._stored else -1):
             lost = (*self.mark.lost, head)[-LOST_HEADS_MAX:]
@@ -67,6 +69,7 @@ class OwnHistory:
             return False
         if log_id not in self._own_store:
             self._returned_logs.add(log_id)
+        self.unchanged_logs.discard(log_id)
         self._refresh()
         self.version += genesis.lane is Lane.MONEY
         self.on_returned(batch, genesis)

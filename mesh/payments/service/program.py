@@ -34,6 +34,7 @@ from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
 from mesh.limits import UPSTREAM_POLL_S, ZONE_CHARS_MAX
 from mesh.payments.device.neighbours import RELEASE_MS
+from mesh.payments.formats.ledger_address import LEDGER_ADDRESSES_FILE
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.running.notices import DeviceNotice, ForkDetected, PeerInSync
 from mesh.payments.running.rules_version import announce_upgrade
@@ -363,7 +364,8 @@ async def _forward_once_configured(program: Program) -> None:
     options, device = program.options, program.device
     if options.uplink and options.network and not options.separate_zones:
         await program.ready.wait()
-        while (config := device.venue.document()) is None or not config.ledger:  # noqa: ASYNC110
+        has_saved_addresses = (device.identity.directory / LEDGER_ADDRESSES_FILE).exists()
+        while not (has_saved_addresses or ((config := device.venue.document()) and config.ledger)):  # noqa: ASYNC110
             await trio.sleep(UPSTREAM_POLL_S)
         await device.precedence.yield_to_tap()
         forward = await device.surroundings.in_thread(partial(load_service, "upstreams"))  # Imports would delay a tap.

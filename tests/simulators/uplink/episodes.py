@@ -2,8 +2,11 @@
 
 import trio
 
-from mesh.core.kinds import SELLING, Lane
+from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.limits import ACK_BATCH_BURST_MAX
+from mesh.payments.formats.approval import Approval
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest
 from tests.simulators.uplink.internet import FAST, SLOW
 from tests.simulators.uplink.venue import MARKER_KIND, PORT, Violation, has_arrived, is_settled
 
@@ -98,7 +101,7 @@ async def partition(venue):
 async def slow_link(venue):
     """The link slows down before or during a backlog in either direction. Urgent entries pass in both."""
     (machine,) = venue.camp
-    is_upload = venue.is_metered or venue.rng.random() < 0.5
+    is_upload = not venue.can_download_sales(machine) or venue.rng.random() < 0.5
     backlog, router = venue.make_log(500, entry_bytes=LARGE_ENTRY_BYTES), machine.router
     slows_at = router.transferred_bytes + venue.rng.choice((0, 60_000, 130_000, 250_000))
     if is_upload:
@@ -164,3 +167,73 @@ async def busy(venue):
 
 
 EPISODES = (mistyped_address, moved_ledger, dead_carrier, hung_carrier, partition, slow_link, outage, idle, busy)
+
+
+# -- Episodes that need a certain layout, and so run only with chosen seeds ----------------------------------------
+
+
+async def cleared_address(venue):
+    """Devices restart while the configuration has no address. The next one can come only from the ledger."""
+    await venue.publish_address(None)
+    await trio.sleep(5)
+    for machine in venue.machines:
+        await machine.stop(is_clean=True)
+    for machine in venue.machines:
+        await venue.start(machine)
+    await venue.expect_revocation(venue.machines, RECOVERY_S)
+    await venue.publish_address(PORT)
+
+
+async def check_at_offline_bar(venue):
+    """The carrier hangs, and the bar that asks has no route to the internet. The third device has one."""
+    carrier = _carrier(venue.main)
+    bar, spare = sorted((one for one in venue.main if one is not carrier), key=_sells, reverse=True)
+    carrier.hangs, bar.is_online, spare.is_online = True, False, True
+    await venue.expect_online_check(bar, URGENT_S)
+    await carrier.stop(is_clean=False)
+    await venue.start(carrier)
+
+
+async def unanswerable_check(venue):
+    """A courier brings a check in another device's name, which the ledger ignores. Nobody takes over."""
+    await trio.sleep(10)
+    carrier, requests, log = _carrier(venue.main), venue.ledger.requests.copy(), venue.make_log(0, Lane.CONTROL)
+    approval = Approval(bytes(8), bytes(16), bytes(4), bytes(4), 0, 100)
+    check = CheckRequest(approval.card, approval.subject, next(iter(Limit)))
+    log.append(Kind.CHECK_REQUEST, check.encode())
+    carrier.receive(log)
+    await trio.sleep(TAKEOVER_S)
+    assert not carrier.device.views.checks.has_response(check.card, check.record_hash)
+    _require_only(carrier, venue, requests)
+
+
+async def single_path(venue):
+    """Only an office, or else the carrier, has a route. The others' status follows its outage and its recovery."""
+    carrier = next((one for one in venue.main if one.is_office), _carrier(venue.main))
+    others = [machine for machine in venue.main if machine is not carrier]
+    for machine in others:
+        await machine.stop(is_clean=True)
+        machine.is_online = False
+        await venue.start(machine)
+    await venue.expect_settled([venue.main], RECOVERY_S)
+
+    async def require_status(expected, remaining=None):
+        for machine in others:
+            (status,) = await machine.device.upstreams()
+            if status.standby != expected or remaining not in {None, status.remaining}:
+                raise Violation(f"{machine.name} reports {status!r}")
+
+    carrier.router.is_up = False
+    carrier.receive(sale := venue.make_log(1))
+    await trio.sleep(RECOVERY_S)
+    await require_status(None)
+    carrier.router.is_up = True
+    await venue.expect("the sale settles", RECOVERY_S, lambda: is_settled(venue.main, sale))
+    await trio.sleep(TAKEOVER_S)
+    await require_status(carrier.name, remaining=0)
+    # A late response makes the carrier a suspect, and no acknowledgement follows to clear it.
+    latency_s, carrier.router.latency_s = carrier.router.latency_s, 1.5
+    await venue.expect_online_check(next(filter(_sells, others)), RECOVERY_S)
+    carrier.router.latency_s = latency_s
+    await trio.sleep(URGENT_S)
+    await require_status(carrier.name)

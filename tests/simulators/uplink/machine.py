@@ -38,6 +38,10 @@ class Machine:
         return not self.disk.is_off
 
     @property
+    def is_office(self):
+        return Role.MANAGER in self.certificate.roles
+
+    @property
     def is_carrying(self):
         return self.device is not None and any(uplink.reached for uplink in self.device.uplinks)
 
@@ -83,7 +87,7 @@ class Machine:
         transport = MemoryTransport(self._lan, self, device.root)
         network = Network(device, NetworkSettings(Endpoint(self.name, 0)), transport=transport)
         await nursery.start(network.run)
-        if Role.MANAGER in self.certificate.roles:
+        if self.is_office:
             await nursery.start(run_office_uplink, device, None)
             return
         name = "courier" if Role.COURIER in self.certificate.roles else "reader"

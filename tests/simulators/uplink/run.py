@@ -27,8 +27,9 @@ def episode_of(seed):
     return EPISODES[seed % len(EPISODES)]
 
 
-def check_uplinks(seed, tell=None):
+def check_uplinks(seed, tell=None, episode=None):
     """Return the violation as text, or None. `tell` receives the lines of a trace."""
+    episode = episode or episode_of(seed)
 
     def note(text):
         if tell is not None:
@@ -50,8 +51,8 @@ def check_uplinks(seed, tell=None):
             await venue.expect_convergence(RECOVERY_S)
             await trio.sleep(venue.rng.uniform(8, 12))
             await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
-            note(episode_of(seed).__name__)
-            await episode_of(seed)(venue)
+            note(episode.__name__)
+            await episode(venue)
             await venue.expect_convergence(RECOVERY_S)
             await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
             nursery.cancel_scope.cancel()

@@ -94,7 +94,8 @@ class SimVenue:
         self.lan.partition([machine.name for machine in group] for group in groups)
 
     async def publish_address(self, port):
-        self._changes.append(make_change(self._changes, self._office.log_id, ConfigEdit(ledger=address(port))))
+        edit = ConfigEdit(ledger=address(port) if port else "")
+        self._changes.append(make_change(self._changes, self._office.log_id, edit))
         self._office.append(Kind.VENUE_CHANGE, self._changes[-1])
         await self.ledger.store(self._office)
 
@@ -148,6 +149,9 @@ class SimVenue:
     def can_upload(self, machine):
         return machine.is_online and machine.options.get("uplink", True) and self.ledger.accepts(machine.certificate)
 
+    def can_download_sales(self, machine):
+        return self.can_upload(machine) and not self.is_metered and machine.certificate.roles != {Role.COURIER}
+
     async def expect_one_carrier(self, groups, seconds):
         def has_one(group):
             return sum(machine.is_carrying for machine in group) == 1
@@ -155,10 +159,11 @@ class SimVenue:
         await self.expect("each site has one carrier", seconds, lambda: all(map(has_one, groups)))
 
     async def expect_convergence(self, seconds):
-        """Every device gets every site's sales, unless it is metered."""
+        """Every device gets every site's sales, unless it is metered or its site's only path is a courier."""
+        sites = [site for site in (self.main, self.camp) if any(map(self.can_download_sales, site))]
+        machines = [machine for site in sites for machine in site]
         for log in await self.expect_settled([self.main, self.camp], seconds):
-            if not self.is_metered:
-                await self.expect("a sale reaches all sites", 10, lambda log=log: has_arrived(self.machines, log))
+            await self.expect("a sale reaches all sites", 10, lambda log=log: has_arrived(machines, log))
 
     async def watch_claims(self):
         while True:

@@ -80,9 +80,10 @@ class OpenBarsView:
                 bars.append(OpenBar(device, heard_ms, self.has_concurrent_logs(device.serial)))
         return sorted(bars, key=lambda bar: (bar.heard_ms or 0, bar.device.name))
 
-    def has_concurrent_logs(self, serial: int, since_ms: int = 0) -> bool:
+    def has_concurrent_logs(self, serial: int, since_ms: int = 0, *, ignored: Container[bytes] = ()) -> bool:
         """Return True if two logs with entries from `since_ms` on overlap in time, and neither lists the other."""
-        logs = [item for item in self._logs.get(serial, {}).items() if item[1].last_ms >= since_ms]
+        recent = (item for item in self._logs.get(serial, {}).items() if item[1].last_ms >= since_ms)
+        logs = [(log_id, log) for log_id, log in recent if log_id not in ignored]
         running: list[tuple[bytes, _Log]] = []
         for log_id, log in sorted(logs, key=lambda item: (item[1].first_ms, item[0])):
             running = [item for item in running if item[1].last_ms > log.first_ms]

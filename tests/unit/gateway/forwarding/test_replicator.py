@@ -92,6 +92,22 @@ async def test_empty_gateway_refills_in_order_of_urgency_and_sends_nothing_back(
     assert gateway.uplink.counters.sent == 0
 
 
+async def test_ledger_serves_a_courier_control_logs_but_no_sales(sites, venue):
+    sales, control = new_log(venue, "bar", 3), new_log(venue, "other", 3, Lane.CONTROL)
+    sites.store(sales, control)
+    courier, carried = await sites.add("courier", Role.COURIER, metered=True), new_log(venue, "far bar", 3)
+    await courier.receive(carried)
+    await courier.run(GRACE_ROUNDS)
+    assert courier.has(control) and not courier.has(sales)
+    courier.device.views.receipts.verify(carried.log_id)
+    assert courier.device.views.receipts.covers(carried.log_id, carried.head_seq)
+    ranges = [WantedRange(log.log_id, Position(log.head_seq, log.head_id), ()) for log in (control, sales)]
+    with pytest.raises(UpstreamRefused, match="is a courier"):
+        await courier.client.entries(DownloadRequest(8192, ranges))
+    till = await sites.add("till", Role.TILL)
+    assert [batch.count for batch in await till.client.entries(DownloadRequest(8192, ranges))] == [4, 4]
+
+
 async def test_download_is_reported_as_catching_up(sites, venue):
     sites.store(new_log(venue, "other", 2500))
     bar = await sites.add("bar", bytes_per_s=SLOW)

@@ -247,6 +247,16 @@ async def test_register_says_that_it_was_copied(bar, clock, tmp_path, monkeypatc
     assert shown[0].title == "COPIED" and "SD card was probably copied" in shown[0].staff
 
 
+async def test_stopped_copy_is_not_reported_again_after_a_restart_on_an_earlier_clock(bar, clock, tmp_path):
+    other = bar.copy_to(tmp_path / "copy")
+    async with bar.running(), other.running():
+        await sell_in_turn(bar, other, 2)
+    bar.runtime = replace(bar.runtime, unix_ms=lambda: clock.runtime.unix_ms() - 5 * 3_600_000)
+    async with bar.running():
+        await bar.sell()
+        assert not bar.device.runs_twice()
+
+
 async def test_restore_after_the_copy_has_stopped_is_a_restore(bar, clock, tmp_path):
     other = bar.copy_to(tmp_path / "copy")
     async with bar.running(), other.running():
