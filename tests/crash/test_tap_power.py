@@ -121,6 +121,7 @@ def interruptions(bar, evening, endings):
     points = [
         *product(range(1, whole.commands + 1), (None, NEVER)),
         *product([NEVER], range(1, whole.operations + 2)),
+        (None, None),  # The power fails as the write begins.
     ]
     for number, (command, at) in enumerate(points):
         for ending in endings(number):
