@@ -91,6 +91,7 @@ def test_guest_who_was_declined_offline_pays_after_a_restart_with_a_network(read
     gateway = start_uplink(reader)
     bar = reader.start(peer_option(gateway))
     gateway.first("checks")
+    reader.present_again()  # After a restart, the reader cannot tell whether it has just paid.
     line = order(bar, "sale 6.50")
     while line["event"] == "amber":
         line = outcome(bar)
