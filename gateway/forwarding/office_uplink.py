@@ -78,6 +78,7 @@ class OfficeUplink:
     async def _catch_up(self, senders: list[Replicator]) -> bool:
         """Upload and download until nothing is due. Return False if no address works."""
         for sender in senders:
+            sender.wake()
             await sender.finish_round()
             while sender.reached and not sender.has_caught_up:
                 await sender.finish_round()

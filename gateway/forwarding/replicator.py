@@ -81,7 +81,8 @@ class Replicator(Sender):
     async def run_round(self) -> float:
         self._busy_s = 0.0
         is_due = self.now() >= self._exchange_at or self._reports != self.count_reports()
-        self._is_exchanging = is_due or self.is_active or not self.is_watching
+        # An office shows heartbeats to people, so it keeps polling unless it carries a site.
+        self._is_exchanging = is_due or self.is_active or not (self.is_watching and self.relays_statements)
         if self._is_exchanging:
             self._exchange_at, self._reports = self.now() + UPSTREAM_IDLE_S, self.count_reports()
         return max(0.0, await super().run_round() - self._busy_s)

@@ -221,8 +221,7 @@ async def _serve_connections(
                 with suppress(PeerError):  # Retried after the next reconnection.
                     rules = (await client.report("/v1/status")).get("rules")
                     await on_rules_version(min(rules, RULES_LATEST) if type(rules) is int else RULES_INITIAL)
-            # The ledger and the office show heartbeats to people, so they keep polling.
-            if Role.SETTLEMENT not in roles and roles != {Role.MANAGER}:
+            if Role.SETTLEMENT not in roles:  # A ledger's own gateway shows heartbeats to people, so it keeps polling.
                 await _watch(sender, client)
         finally:
             sender.is_watching = False
@@ -239,7 +238,7 @@ async def _serve_connections(
 async def _watch(sender: Replicator, client: SettlementClient) -> None:
     """Wake the sender when the ledger changes. While that is not possible, the sender polls."""
     while (page := sender.downloader.page) is not None:
-        if sender.is_active or not sender.reached:
+        if sender.is_active or not sender.reached or not sender.relays_statements:
             await trio.sleep(UPSTREAM_POLL_S / 2)
             continue
         sender.is_watching = True

@@ -92,8 +92,9 @@ class Standby:
         site = [log for log in whole_site if self._suspects.get(log.device.serial, now) <= now]
         better = [log for log in site if _rank(log.device) < own]
         # Rank decides between working uplinks. Any that may download sales spares an ordinary device its attempts.
-        adequate = (log for log in site if _rank(log.device) < own or not is_limited_to_essential(log.device))
-        carriers = [log.device for log in (better if is_working or self._is_designated else adequate) if log.has_uplink]
+        carriers = [log.device for log in (better if is_working or self._is_designated else site) if log.has_uplink]
+        if not is_limited_to_essential(self._device.certificate):
+            carriers = [carrier for carrier in carriers if not is_limited_to_essential(carrier)]
         turn = min(_TURNS_MAX, sum(log.newest.uplink is None for log in better))
         serials = {carrier.serial for carrier in carriers}
         if has_progress := self._has_progress():

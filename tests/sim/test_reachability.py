@@ -53,7 +53,7 @@ def test_device_that_ignores_a_path_is_reported(world):
     assert "office can reach bar lake 1, but lacks entries that it has" in probe.problems()
 
 
-@pytest.mark.parametrize("seed", seed_sweep(range(1, 501), quick=0, in_ci=len(EPISODES), keep=[10, 12, 32, 312]))
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 501), quick=0, in_ci=len(EPISODES), keep=[10, 12, 32, 277, 312]))
 def test_every_site_keeps_one_working_uplink(seed):
     assert check_uplinks(seed) is None
 

@@ -31,7 +31,9 @@ def _sells(machine):
 
 
 def _require_only(carrier, venue, earlier_requests):
-    users = {machine.name for machine in venue.main} & (venue.ledger.requests - earlier_requests).keys()
+    users = {machine.name for machine in venue.candidates(venue.main)} & (
+        venue.ledger.requests - earlier_requests
+    ).keys()
     if users != {carrier.name}:
         raise Violation(f"{sorted(users)} used the uplink, although {carrier.name} carries")
 

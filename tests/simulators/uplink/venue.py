@@ -152,9 +152,14 @@ class SimVenue:
     def can_download_sales(self, machine):
         return self.can_upload(machine) and not self.is_metered and machine.certificate.roles != {Role.COURIER}
 
+    def candidates(self, group):
+        """Leave out an office beside a courier that carries. It fetches its own sales, and the courier cannot tell."""
+        has_courier = any(machine.is_carrying and machine.certificate.roles == {Role.COURIER} for machine in group)
+        return [machine for machine in group if not (has_courier and machine.is_office)]
+
     async def expect_one_carrier(self, groups, seconds):
         def has_one(group):
-            return sum(machine.is_carrying for machine in group) == 1
+            return sum(machine.is_carrying for machine in self.candidates(group)) == 1
 
         await self.expect("each site has one carrier", seconds, lambda: all(map(has_one, groups)))
 
