@@ -74,7 +74,7 @@ def test_bar_joins_and_settles_without_ipv4_and_then_restarts_without_multicast(
     place.replace_interface(board, "hall")  # It gets another index, as it may after a reboot.
     place.block_multicast(board)
     bar = start(board, READER, home, "--no-mdns")
-    assert "no ledger was found" in bar.first("warning")["text"]
+    assert settle_a_sale(bar, home) == "https://[fe80::1%eth0]:7443", "a saved address needs no discovery"
     bar.kill()
     assert settle_a_sale(start(board, READER, home), home) == "https://[fe80::1%eth0]:7443"
 
