@@ -33,6 +33,8 @@ EDGES: Final = [
 EVERY_BYTE: Final = [(chip, count) for chip, size in {**CHIPS, Chip.ISO_DEP: 106}.items() for count in range(size + 1)]
 FATES: Final = tuple(Fate)
 ENDINGS: Final = tuple(FollowUp)
+IN_LAST_PAGE: Final = CHIPS[SMALL] - 3
+"""A tear position that no chip reaches before the intent is durable, and that leaves no valid record."""
 NEVER: Final = 1_000
 """A command or a disk operation that no tap reaches."""
 
@@ -121,11 +123,11 @@ def interruptions(bar, evening, endings):
     points = [
         *product(range(1, whole.commands + 1), (None, NEVER)),
         *product([NEVER], range(1, whole.operations + 2)),
-        (None, None),  # The power fails as the write begins.
+        (None, None),  # The power fails in the write, once the intent is durable.
     ]
     for number, (command, at) in enumerate(points):
         for ending in endings(number):
-            yield Case(0, at, FATES[number % len(FATES)], ending, command=command)
+            yield Case(IN_LAST_PAGE, at, FATES[number % len(FATES)], ending, command=command)
 
 
 @pytest.mark.proves("S1.17", "B5")
