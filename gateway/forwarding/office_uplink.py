@@ -57,8 +57,7 @@ class OfficeUplink:
         return self._uplink.statuses()
 
     async def sync(self) -> bool:
-        self._uplink.demands += 1
-        try:
+        with self._uplink.demanded():
             await self._uplink.review()
             if not await self._catch_up(list(self._uplink.senders.values())):
                 await self._uplink.probe()
@@ -72,8 +71,6 @@ class OfficeUplink:
                     await self._acknowledge(sender)
             await sender.finish_round()  # This one may have begun before the last entry was appended.
             return await self._catch_up([sender]) and self.is_in_sync
-        finally:
-            self._uplink.demands -= 1
 
     async def _catch_up(self, senders: list[Replicator]) -> bool:
         """Upload and download until nothing is due. Return False if no address works."""

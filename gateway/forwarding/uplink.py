@@ -10,7 +10,7 @@ therefore forwards to all the services that it finds, and drops one only when it
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -86,8 +86,7 @@ class Uplink:
         self.senders: dict[SettlementAddress, Replicator] = {}
         self.needs_ledger = False
         """True to report the lack of an address as a failed uplink."""
-        self.demands = 0
-        """The number of callers that need this device's own connection, whoever carries."""
+        self._demands = 0
         self.standby = Standby(device, trio.current_time(), is_designated=settings.is_designated)
         self._is_on_standby = False
         self._preferred: Sequence[SettlementAddress] = ()
@@ -155,11 +154,19 @@ class Uplink:
                 await device.precedence.yield_to_tap()
                 await self.review()
 
+    @contextmanager
+    def demanded(self) -> Iterator[None]:
+        """Make each review in the block keep this device's own connection, whoever carries."""
+        self._demands += 1
+        try:
+            yield
+        finally:
+            self._demands -= 1
+
     async def resend(self) -> None:
         """Resend everything, even from standby."""
-        self.demands += 1
-        await self.review()
-        self.demands -= 1
+        with self.demanded():
+            await self.review()
         for sender in self.senders.values():
             sender.resend()
 
@@ -194,7 +201,7 @@ class Uplink:
 
     def _is_indispensable(self) -> bool:
         device, own = self._device, self._device.certificate
-        if self.demands or any(sender.is_resending for sender in self.senders.values()):
+        if self._demands or any(sender.is_resending for sender in self.senders.values()):
             return True
         # The venue cannot adopt newer accounting rules until each gateway has asked the ledger.
         if (
@@ -227,7 +234,7 @@ class Uplink:
                 await trio.sleep_forever()
 
     def _get_deference_s(self) -> float:
-        return 0.0 if self.demands else self.standby.deference_s
+        return 0.0 if self._demands else self.standby.deference_s
 
     async def _record_rules_version(self, address: SettlementAddress, rules: int) -> None:
         """Announce the newest accounting rules version that all of this device's settlement services support."""

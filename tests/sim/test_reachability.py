@@ -63,6 +63,7 @@ def test_every_site_keeps_one_working_uplink(seed):
     ("episode", "seed"),
     [
         pytest.param(episodes.cleared_address, 44, id="cleared address"),
+        pytest.param(episodes.cancelled_resend, 1, id="cancelled resend"),
         pytest.param(episodes.check_at_offline_bar, 17, id="check at an offline bar"),
         pytest.param(episodes.unanswerable_check, 17, id="unanswerable check"),
         pytest.param(episodes.single_path, 17, id="only the gateway has a route"),

@@ -239,3 +239,14 @@ async def single_path(venue):
     carrier.router.latency_s = latency_s
     await trio.sleep(URGENT_S)
     await require_status(carrier.name)
+
+
+async def cancelled_resend(venue):
+    """Of two carriers, one gives way, even if an order to resend was cancelled on both."""
+    parts = [venue.main[:1], venue.main[1:]]
+    venue.split(*parts, venue.camp)
+    await venue.expect_one_carrier(parts, RECOVERY_S)
+    for part in parts:
+        with trio.CancelScope(deadline=trio.current_time()):
+            await _carrier(part).device.uplinks[0].resend()
+    venue.split(venue.main, venue.camp)
