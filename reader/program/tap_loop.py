@@ -31,6 +31,7 @@ from reader.orders.intent import Basket, OpenIntent, next_basket
 from reader.orders.order_id import nonce_with_id
 from reader.payments.handler import Pay
 from reader.program.antenna_monitor import AntennaMonitor
+from reader.program.paid_wristbands import PaidWristbands
 from reader.program.wristband_access import open_wristband
 from reader.register.recovery import RegisterRecovery
 from reader.tap import events
@@ -49,8 +50,6 @@ IDLE_POLL_S: Final = 0.05
 """Poll interval while an already handled wristband stays on the reader."""
 MISSES_TO_BE_GONE: Final = 2
 """Consecutive empty polls before a wristband is considered removed. A single poll can be lost."""
-PAID_WRISTBANDS_MAX: Final = 2
-"""One that rests on the reader and one in front of it. Others have left, even if the field was never empty."""
 UNFINISHED_NOTICES: Final = frozenset(
     {
         events.TapNotice.HOLD_AGAIN,
@@ -128,10 +127,7 @@ class TapLoop:
         self._refused_uid: bytes | None = None
         """The wristband that just refused a write. It is read once more, to find out whether it was charged."""
         self._is_after_refusal = False
-        self._paid_uids: list[bytes] = []
-        """Wristbands that paid and may still be here, the last seen last. The next order may be another guest's."""
-        self._payer_uid = b""
-        """The latest of them, until another order is armed."""
+        self._paid = PaidWristbands()
         self._prompt_due = False
 
     @property
@@ -193,7 +189,7 @@ class TapLoop:
                 await self._run_effects(None)
             case Pay(PaymentMethod.WRISTBAND):
                 if self.machine.partial is not None:  # Staff ask for the rest, which the same guest may pay.
-                    self._release_payer()
+                    self._paid.release_payer()
                 self._handled_uid = None
                 await self._dispatch(command)
             case RefundOrder(history_version=version) if self._recovery and not self._recovery.is_current(version):
@@ -208,8 +204,9 @@ class TapLoop:
                 await self._dispatch(command)
 
     async def _arm(self, basket: Basket, amends: bytes = b"") -> None:
-        self._handled_uid, self._payer_uid = None, b""
-        self._prompt_due = bool(self._paid_uids) and not basket.card and basket.refund_method is None
+        self._handled_uid = None
+        self._paid.begin_order()
+        self._prompt_due = bool(self._paid) and not basket.card and basket.refund_method is None
         await self._dispatch(events.Arm(basket, amends))
 
     async def _idle(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
@@ -255,7 +252,7 @@ class TapLoop:
             self._misses += 1
             if self._misses >= MISSES_TO_BE_GONE:
                 self._handled_uid = self._refused_uid = None
-                self._paid_uids.clear()
+                self._paid.clear()
             return
         self._misses = 0
         if isinstance(polled, bytes):
@@ -276,12 +273,12 @@ class TapLoop:
         Returns the activated chip, the uid of an already handled wristband, or None if the field is empty.
         """
         # Only a poll in a fresh field shows that a wristband has left.
-        is_awaited = isinstance(self.machine.phase, Armed) and self._handled_uid is None and not self._paid_uids
+        is_awaited = isinstance(self.machine.phase, Armed) and self._handled_uid is None and not self._paid
         found = self._radio.poll(keep_field=self.keeps_field and is_awaited)
         if found is None:
             return None
-        if has_paid := found.uid in self._paid_uids:
-            self._hold_back(found.uid)
+        if has_paid := found.uid in self._paid:
+            self._paid.hold_back(found.uid)
         if found.uid == self._handled_uid or (has_paid and not self._is_order_bound()):
             return found.uid
         self._priority.begin()
@@ -305,7 +302,7 @@ class TapLoop:
             read = contents.to_event(self._checkout, found.began_us)
             self.recorder.mark(Measure.VERIFY)
             if found.was_there_at_start and self._checkout.was_last_writer(read.presented):
-                self._hold_back(found.uid)  # It may have paid just before a restart.
+                self._paid.hold_back(found.uid)  # It may have paid just before a restart.
                 if isinstance(self.machine.phase, Armed | ConfirmingCharge) and not self._is_order_bound():
                     self._prompt_due = True
                     self.recorder.end()
@@ -452,7 +449,7 @@ class TapLoop:
             case events.Amber(notice=notice, tap_id=tap_id) if notice in UNFINISHED_NOTICES:
                 self.recorder.mark_decided(tap_id, Measure.UNFINISHED)
             case events.Amber(notice=events.TapNotice.BALANCE_SYNCED):
-                self._release_payer()  # Its payout follows.
+                self._paid.release_payer()  # Its payout follows.
                 self._handled_uid = None
             case events.Amber(notice=events.TapNotice.CHECK_ANSWERED | events.TapNotice.CHECK_UNANSWERED):
                 # A wristband that was left on the reader need not be taken away first.
@@ -466,11 +463,4 @@ class TapLoop:
 
     def _note_payment(self) -> None:
         if self._handled_uid is not None:
-            self._payer_uid = self._handled_uid
-            self._hold_back(self._payer_uid)
-
-    def _hold_back(self, uid: bytes) -> None:
-        self._paid_uids = [*(other for other in self._paid_uids if other != uid), uid][-PAID_WRISTBANDS_MAX:]
-
-    def _release_payer(self) -> None:
-        self._paid_uids = [uid for uid in self._paid_uids if uid != self._payer_uid]
+            self._paid.add_payer(self._handled_uid)
