@@ -32,7 +32,9 @@ RULES_ADJUSTMENTS: Final = 5
 """Adds the rules of :mod:`mesh.payments.views.wristbands.adjustments`."""
 RULES_TICKETS: Final = 5
 """Adds the rules of :mod:`mesh.payments.views.tickets`."""
-RULES_LATEST: Final = 5
+RULES_GUEST_ACCOUNTS: Final = 6
+"""Keeps one account per guest: across replacements, and with the ticket credit that the shop has cancelled."""
+RULES_LATEST: Final = 6
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 
 
